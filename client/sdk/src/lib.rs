@@ -1,21 +1,35 @@
 //! The Holdfast SDK: settings, secrets and certificates that stay available during failover.
 //!
+//! A service reads its settings into its own type, and sees each change without a restart. With a cache, it also starts while
+//! all servers are down:
+//!
 //! ```no_run
-//! use holdfast_client::{Client, Context, RangeOptions};
+//! use holdfast_client::{Client, ClientOptions, Context, Secret};
+//!
+//! #[derive(serde::Deserialize)]
+//! struct Billing {
+//!     timeout_seconds: u64,      // the key billing/timeout_seconds
+//!     api_token: Secret<String>, // the secret billing/api_token
+//! }
 //!
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-//! let client = Client::connect(&Context::discover()?).await?;
-//! client.put("shop/greeting", "hello").await?;
-//! if let Some(found) = client.get("shop/greeting").await? {
-//!     println!("{} of revision {}", found.value(), found.entry.modified);
-//! }
-//! let page = client.range_all("shop/", RangeOptions::default()).await?;
-//! println!("{} keys at revision {}", page.entries.len(), page.revision);
+//! let client = Client::lazy(&Context::discover()?, ClientOptions::default())?;
+//! let config = client
+//!     .config::<Billing>("billing/")
+//!     .reveal("billing starts") // the reason for the audit log
+//!     .cache("/var/lib/billing/cache")
+//!     .open()
+//!     .await?;
+//! println!("{} s", config.load().timeout_seconds); // the newest valid settings
 //! # Ok(()) }
 //! ```
 //!
+//! For single keys, see [`Client::get_as`], [`Client::put`] and [`Client::watch`].
+//!
 //! Guarantees:
 //!
+//! * **A service gets exactly the settings that were stored**, or an error that names the field. After an
+//!   invalid change, it keeps its settings: [`Config`], [`ConfigBuilder`].
 //! * **Writes are applied at most once.** All attempts have the same request id. Only
 //!   [`WriteError::Unknown`] means that a failed write may have been applied.
 //! * **Reads are linearizable** by default, and report their origin and age: [`Found`], [`Page`].
@@ -24,8 +38,6 @@
 //! * **Mirrors keep working** while all servers are down. They are always at exactly one revision
 //!   and report its age: [`Mirror`]. A [`KeptMirror`] also survives restarts, with an encrypted
 //!   cache.
-//! * **Configurations have the service's own type**, are validated before use and are cached, so a
-//!   service can start while all servers are down: [`Config`], [`ConfigBuilder`].
 //! * **Leases and locks report their loss** before the store gives them to another client:
 //!   [`Lease::lost`], [`Hold::lost`]. Locks have fencing tokens.
 //! * **Secrets are revealed on demand**, wiped after use and never printed: [`Secret`],
@@ -42,7 +54,7 @@
 //!
 //! # Modules
 //!
-//! This page has what most services need. The rest is in the modules, of which each may use those above it:
+//! This page has what most services need. The rest is in the modules:
 //!
 //! | module | content |
 //! |---|---|
@@ -55,7 +67,6 @@
 //! | [`transit`] | named keys for the data of services |
 //! | [`escrow`] | recovery keys of machines |
 //!
-//! Below all of them are the private modules `client` (failover and retries) and `transport` (connections and sessions).
 //! The items of `kv`, `coordination`, `admin` and `config` can also be named without their module.
 //!
 //! # Features

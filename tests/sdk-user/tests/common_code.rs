@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
 
-use std::{net::TcpListener, time::Duration};
+use std::{collections::BTreeMap, net::TcpListener, time::Duration};
 
 use holdfast_client::{
     Client, ClientKey, ClientOptions, ConnectError, Context, HistoryOptions, Key, Place,
@@ -89,6 +89,30 @@ async fn keys_and_values_have_the_types_at_hand() {
         watch.next().await.unwrap(),
         WatchItem::Events { .. }
     ));
+}
+
+#[tokio::test]
+async fn a_node_turns_off_a_saved_group() {
+    type Routes = BTreeMap<String, Option<BTreeMap<u16, String>>>;
+
+    let (_folder, _node, client) = store().await;
+    let pages = BTreeMap::from([(404, "gone".to_owned())]);
+    let saved = Routes::from([
+        ("/api".to_owned(), Some(pages)),
+        ("empty".to_owned(), Some(BTreeMap::new())),
+    ]);
+    client.put_config("shop/", &saved).await.unwrap();
+    let null = Value::Json("null".to_owned());
+    client.put("shop/%2Fapi@node:db7", null).await.unwrap();
+    for (node, is_on) in [("db1", true), ("db7", false)] {
+        let config = client.config::<Routes>("shop/").node(node).open().await;
+        let read = config.unwrap().load_full();
+        assert_eq!((*read == saved, read["/api"].is_some()), (is_on, is_on));
+        let key = "shop/%2Fapi/404".parse().unwrap();
+        let place = Place::default().node(node);
+        let layers = client.config_layers(&key, &place).await.unwrap();
+        assert_eq!(layers.entries[0].counts, is_on);
+    }
 }
 
 #[tokio::test]

@@ -1,13 +1,15 @@
 //! Keys as a source of [figment](https://docs.rs/figment), for programs that combine several.
 
+use std::fmt;
+
 use figment::{
     Metadata, Profile, Provider,
     providers::Serialized,
     value::{Dict, Map},
 };
-use serde_json::{Map as Fields, Value as Json};
+use holdfast_model::setting::Setting;
 
-use crate::{Client, ConfigError, Place, Value};
+use crate::{Client, ConfigError, MirrorView, Place};
 
 /// The keys below a prefix at one revision, with the overrides of a place. Secrets are left out.
 ///
@@ -21,10 +23,10 @@ use crate::{Client, ConfigError, Place, Value};
 /// let port: u16 = defaults.merge(keys).extract_inner("port")?;
 /// # Ok(()) }
 /// ```
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct ConfigProvider {
     prefix: String,
-    fields: Fields<String, Json>,
+    settings: Setting,
 }
 
 impl Client {
@@ -38,47 +40,29 @@ impl Client {
         let prefix = prefix.into();
         let mirror = self.mirror(&prefix).await;
         let mirror = mirror.map_err(|error| ConfigError::read(&prefix, &error))?;
-        let mut fields = Fields::new();
-        for (name, chosen) in place.choose(&prefix, &mirror.view())? {
-            let value = chosen.entry.value.as_ref().and_then(json);
-            if let Some(value) = value {
-                insert(&mut fields, &name, value);
-            }
-        }
-        Ok(ConfigProvider { prefix, fields })
+        ConfigProvider::new(prefix, place, &mirror.view())
     }
 }
 
-fn json(value: &Value) -> Option<Json> {
-    Some(match value {
-        Value::Integer(number) => (*number).into(),
-        Value::Float(number) => (*number).into(),
-        Value::Boolean(flag) => (*flag).into(),
-        Value::List(items) => items.clone().into(),
-        Value::Json(text) => serde_json::from_str(text).ok()?,
-        Value::Bytes(bytes) if value.printable().is_none() => bytes.to_vec().into(),
-        Value::Sealed(_) => return None,
-        text => text.printable()?.into(),
-    })
+impl ConfigProvider {
+    pub(super) fn new(
+        prefix: String,
+        place: &Place,
+        view: &MirrorView,
+    ) -> Result<Self, ConfigError> {
+        let mut chosen = place.choose(&prefix, view)?;
+        chosen.retain(|_, chosen| !chosen.entry.is_secret());
+        // In a clash the value gives way to the group, as figment has a place for one of them only.
+        let (settings, _) = Setting::of_layers(None, place.ranked(&chosen), None);
+        Ok(Self { prefix, settings })
+    }
 }
 
-fn insert(fields: &mut Fields<String, Json>, name: &str, value: Json) {
-    match name.split_once('/') {
-        None => {
-            fields.insert(name.to_owned(), value);
-        }
-        Some((part, rest)) => {
-            let below = fields
-                .entry(part)
-                .or_insert_with(|| Json::Object(Fields::new()));
-            // A value above a group of fields gives way, as figment has a place for one of them only.
-            if !below.is_object() {
-                *below = Json::Object(Fields::new());
-            }
-            if let Json::Object(below) = below {
-                insert(below, rest, value);
-            }
-        }
+impl fmt::Debug for ConfigProvider {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ConfigProvider")
+            .field("prefix", &self.prefix)
+            .finish_non_exhaustive()
     }
 }
 
@@ -88,6 +72,6 @@ impl Provider for ConfigProvider {
     }
 
     fn data(&self) -> Result<Map<Profile, Dict>, figment::Error> {
-        Serialized::defaults(&self.fields).data()
+        Serialized::defaults(&self.settings.content).data()
     }
 }

@@ -15,6 +15,9 @@ pub(crate) mod overrides;
 mod rate_limit;
 pub(crate) mod rollout;
 pub(crate) mod schema;
+#[cfg(all(test, feature = "figment", feature = "formats"))]
+#[cfg(all(feature = "schemas", feature = "schema-checks"))]
+mod tests;
 pub(crate) mod typed;
 pub(crate) mod values;
 

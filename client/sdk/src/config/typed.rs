@@ -14,9 +14,9 @@ mod loader;
 pub(crate) mod memory;
 mod open;
 mod override_watcher;
+mod sources;
 mod start;
 mod status_reporter;
-mod tree;
 mod unused;
 
 pub use self::{
@@ -35,7 +35,7 @@ use std::{
 };
 
 use arc_swap::{ArcSwap, Guard};
-use holdfast_proto::{Key, Revision, Timestamp};
+use holdfast_proto::{Key, Revision, Timestamp, name};
 use parking_lot::Mutex;
 use tokio::{sync::watch, task::JoinSet};
 
@@ -83,8 +83,8 @@ use crate::{Layer, Mirror, Origin, Override, Reporter, config::cache::CacheStatu
 /// The key `billing/database/host` is the field `database.host`. Roles and nodes override it with
 /// `billing/database/host@role:web` or `…@node:db7`; nodes have priority. `@` is reserved for this
 /// purpose. Values in the store have types; fields for numbers and flags also accept text and bytes
-/// that parse as such. Secrets can only be read into fields of type [`Secret`](crate::Secret). A secret
-/// that the type ignores does not reject a configuration.
+/// that parse as such, and fields for text accept integers and flags. Secrets can only be read into fields
+/// of type [`Secret`](crate::Secret). A secret that the type ignores does not reject a configuration.
 ///
 /// Guarantees:
 /// 1. [`Config::load`] returns a validated state of exactly one revision, and never blocks.
@@ -194,6 +194,8 @@ struct Loaded<T> {
     secrets: BTreeSet<Key>,
     /// By field name, with the parts joined with `/`.
     sources: BTreeMap<String, Explanation>,
+    /// The fields among them that lower layers have for another variant.
+    unused: BTreeSet<String>,
     active_override: Option<Arc<Override>>,
 }
 
@@ -215,6 +217,7 @@ impl<T> Config<T> {
                 revision: 0,
                 secrets: BTreeSet::new(),
                 sources: BTreeMap::new(),
+                unused: BTreeSet::new(),
                 active_override: None,
             })),
             live: None,
@@ -236,11 +239,14 @@ impl<T> Config<T> {
         self.shared.values.subscribe()
     }
 
-    /// Returns the origin of a field's value: `database.host` or `database/host`. `None`: there is
-    /// neither a key nor a default.
+    /// Returns the origin of a field's value: `database.host`, or `database/host` as in its key. `None`: there is
+    /// neither a key nor a default, or a higher layer has chosen a variant without this field.
     pub fn explain(&self, field: &str) -> Option<Explanation> {
-        let field = field.replace('.', "/");
-        self.shared.loaded.load().sources.get(&field).cloned()
+        let loaded = self.shared.loaded.load();
+        let parts: Vec<_> = field.split('.').map(name::encode_if_needed).collect();
+        let spellings = [field.to_owned(), field.replace('.', "/"), parts.join("/")];
+        let mut used = spellings.iter().filter(|it| !loaded.unused.contains(*it));
+        used.find_map(|field| loaded.sources.get(field).cloned())
     }
 
     /// Returns the status: revision, age, rejected states and problems.

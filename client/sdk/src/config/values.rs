@@ -1,8 +1,11 @@
 //! Values as the caller's own types: single keys, and a whole structure under a prefix.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod nulls;
 
-use holdfast_proto::{Key, KeyRange, Value};
+use std::collections::BTreeMap;
+
+use holdfast_model::rollout::INSTANCES_FIELD;
+use holdfast_proto::{Key, KeyRange, Value, name};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Map, Value as Json};
 
@@ -54,6 +57,8 @@ impl Client {
     /// Writes the fields of a structure to the keys below a prefix, in one transaction: what a [`Config`](crate::Config) of
     /// the same type reads. **Other keys below the prefix are deleted**, except secrets and the overrides of nodes and roles.
     ///
+    /// `None` is an absent key. A value that would read back as another one, such as `Some(None)` or NaN, is refused.
+    ///
     /// ```no_run
     /// #[derive(serde::Serialize)]
     /// struct Shop {
@@ -71,12 +76,17 @@ impl Client {
         config: &impl Serialize,
     ) -> Result<Transacted, WriteError> {
         let prefix = prefix.into();
-        let fields = fields(&prefix, config).map_err(invalid)?;
+        let mut fields = fields(&prefix, config).map_err(invalid)?;
         let range = KeyRange::prefix(prefix.clone());
         let existing = self.range_all(range, RangeOptions::default()).await;
         let existing = existing.map_err(WriteError::before_writing)?;
-        let written: BTreeSet<&Key> = fields.keys().collect();
-        let is_field = |key: &Key| !key.as_bytes().contains(&b'@') && !written.contains(key);
+        // A group with a secret is not empty.
+        let secrets = existing.entries.iter().filter(|entry| entry.is_secret());
+        let secrets = secrets.filter_map(|entry| entry.key.as_str());
+        for secret in secrets.filter(|key| !key.contains('@')) {
+            remove_empty_groups(secret, &mut fields);
+        }
+        let is_field = |key: &Key| !key.as_bytes().contains(&b'@') && !fields.contains_key(key);
         let mut transaction = Transaction::new();
         for entry in &existing.entries {
             if !entry.is_secret() && is_field(&entry.key) {
@@ -97,14 +107,48 @@ fn invalid(message: impl Into<String>) -> WriteError {
 }
 
 /// The keys and values of a structure.
-fn fields(prefix: &str, config: &impl Serialize) -> Result<BTreeMap<Key, Value>, String> {
+pub(super) fn fields(
+    prefix: &str,
+    config: &impl Serialize,
+) -> Result<BTreeMap<Key, Value>, String> {
+    let not_none = nulls::not_none(config).map_err(|error| format!("{prefix}{error}"))?;
     let json = serde_json::to_value(config).map_err(|error| error.to_string())?;
     let Json::Object(top) = json else {
         return Err("only a structure with named fields has keys".to_owned());
     };
+    if top.contains_key(INSTANCES_FIELD) {
+        return Err(format!(
+            "{prefix}{INSTANCES_FIELD}: rollouts use this name; choose another one"
+        ));
+    }
     let mut fields = BTreeMap::new();
     add(prefix, &top, &mut fields)?;
+    for (field, value) in not_none {
+        let key = format!("{prefix}{field}");
+        remove_empty_groups(&key, &mut fields);
+        fields.insert(parse(&key)?, value);
+    }
     Ok(fields)
+}
+
+/// Removes the markers of the groups above a key.
+fn remove_empty_groups(key: &str, fields: &mut BTreeMap<Key, Value>) {
+    for (end, _) in key.match_indices('/') {
+        if let Ok(group) = parse(&key[..end])
+            && fields.get(&group) == Some(&empty_group())
+        {
+            fields.remove(&group);
+        }
+    }
+}
+
+/// Tells an empty group from `None`, and keeps an entry of a map whose fields are all `None`.
+fn empty_group() -> Value {
+    Value::Json("{}".to_owned())
+}
+
+fn parse(key: &str) -> Result<Key, String> {
+    Key::try_from(key).map_err(|error| format!("{key}: {error}"))
 }
 
 fn add(
@@ -113,25 +157,22 @@ fn add(
     fields: &mut BTreeMap<Key, Value>,
 ) -> Result<(), String> {
     for (name, json) in table {
-        if name.is_empty() || name.contains(['/', '@']) {
-            return Err(format!(
-                "{above}{name:?}: a name must not be empty or contain / or @"
-            ));
-        }
-        let key = format!("{above}{name}");
+        let key = format!("{above}{}", name::encode_if_needed(name));
         let value = match json {
             // A missing key is `None`.
             Json::Null => continue,
+            Json::Object(below) if below.values().all(Json::is_null) => empty_group(),
             Json::Object(below) => {
                 add(&format!("{key}/"), below, fields)?;
                 continue;
             }
             Json::Bool(flag) => (*flag).into(),
             Json::String(text) => text.into(),
-            Json::Number(number) => match (number.as_u64(), number.as_i64(), number.as_f64()) {
-                (Some(number), ..) => number.into(),
-                (_, Some(number), _) => number.into(),
-                (.., number) => number.unwrap_or_default().into(),
+            Json::Number(number) => match (number.as_i64(), number.as_f64()) {
+                (Some(number), _) => number.into(),
+                (_, Some(float)) if number.is_f64() => float.into(),
+                // As text, an untagged enum could take it for another variant.
+                _ => Value::Json(number.to_string()),
             },
             Json::Array(items) => {
                 let texts = items.iter().map(|item| item.as_str().map(str::to_owned));
@@ -141,8 +182,7 @@ fn add(
                 }
             }
         };
-        let key = Key::try_from(&key).map_err(|error| format!("{key}: {error}"))?;
-        fields.insert(key, value);
+        fields.insert(parse(&key)?, value);
     }
     Ok(())
 }
@@ -171,7 +211,7 @@ mod tests {
         let expected = [
             ("shop/db/rate", Value::Float(0.5)),
             ("shop/db/tls", Value::Boolean(true)),
-            ("shop/id", Value::Text(u64::MAX.to_string())),
+            ("shop/id", Value::Json(u64::MAX.to_string())),
             ("shop/port", Value::Integer(8080)),
             ("shop/servers", Value::Json(r#"[{"host":"a"}]"#.to_owned())),
             ("shop/tags", Value::from(vec!["a", "b"])),
@@ -180,14 +220,12 @@ mod tests {
     }
 
     #[test]
-    fn names_that_would_mean_other_keys_are_refused() {
-        for config in [
-            json!({"a/b": 1}),
-            json!({"a@node:x": 1}),
-            json!({"": 1}),
-            json!([1]),
-        ] {
-            assert!(fields("p/", &config).is_err(), "{config}");
-        }
+    fn only_names_that_would_not_read_back_are_encoded() {
+        let config = json!({"a/b": 1, "a@node:x": 1, "": 1, "50%": 1, "%2F": 1, "%2f": 1});
+        let keys = fields("", &config).unwrap().into_keys();
+        assert_eq!(
+            keys.map(|key| key.to_string()).collect::<Vec<_>>(),
+            ["%", "%252F", "%2f", "50%", "a%2Fb", "a%40node:x"]
+        );
     }
 }

@@ -275,7 +275,7 @@ async fn an_invalid_state_at_the_start_falls_back_to_the_cache() {
     let mut cluster = Cluster::start(1);
     let (client, folder) = kept(&mut cluster).await;
     cluster.nodes.iter_mut().for_each(|node| node.restart());
-    client.put("shop/name", Value::Integer(5)).await.unwrap();
+    client.put("shop/name", Value::Float(0.5)).await.unwrap();
     let config = open(&client, folder.path()).await.unwrap();
     assert_eq!(config.load().name, "one");
     wait_until("the problem is reported", async || {
@@ -284,7 +284,7 @@ async fn an_invalid_state_at_the_start_falls_back_to_the_cache() {
     .await;
     let error = config.status().rejected.unwrap().error.to_string();
     assert!(
-        error.contains("name: expected a string, found integer"),
+        error.contains("name: expected a string, found float"),
         "{error}"
     );
     let good = client.put("shop/name", "good").await.unwrap().revision;

@@ -138,10 +138,12 @@ impl Explain {
                 "NOTE",
             ];
             output.rows(headings, rows.collect())?;
-            if !layers.entries.iter().any(|entry| entry.counts) {
+            if !layers.entries.iter().any(|entry| entry.applies) {
                 output.info(
                     "no layer applies to this node and these roles; services use the default in their code, if any",
                 );
+            } else if !layers.entries.iter().any(|entry| entry.counts) {
+                output.info("a higher layer replaces it with a key above or below it");
             }
         }
         for key in &layers.odd {

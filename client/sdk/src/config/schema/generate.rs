@@ -32,8 +32,18 @@ impl<T: JsonSchema> ConfigBuilder<T> {
     /// # Ok(()) }
     /// ```
     pub fn schema(self, service: impl Into<String>, version: impl Into<String>) -> Self {
-        let settings = SchemaSettings::draft2020_12().for_deserialize();
-        let schema = settings.into_generator().into_root_schema_for::<T>();
-        self.publishes(|prefix| ConfigSchema::new(prefix, service, version, schema.to_value()))
+        self.publishes(|prefix| schema_of::<T>(prefix, &service.into(), &version.into()))
     }
+}
+
+pub(in crate::config) fn schema_of<T: JsonSchema>(
+    prefix: &str,
+    service: &str,
+    version: &str,
+) -> ConfigSchema {
+    let settings = SchemaSettings::draft2020_12().for_deserialize();
+    let json = settings.into_generator().into_root_schema_for::<T>();
+    let mut schema = ConfigSchema::new(prefix, service, version, json.to_value());
+    schema.lenient = true;
+    schema
 }

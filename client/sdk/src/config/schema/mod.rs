@@ -1,7 +1,7 @@
 //! Creates and publishes the schema of a configuration.
 
 #[cfg(feature = "schemas")]
-mod generate;
+pub(super) mod generate;
 pub(super) mod publish;
 
 pub(super) use holdfast_model::schema::ConfigSchema;

@@ -112,8 +112,6 @@ pub struct FieldError {
     lacks_found: bool,
     /// The message comes from the field's own type and may quote the value.
     is_custom: bool,
-    /// The address of a text that the field has refused, until it is known whose value that is.
-    refused_text: Option<usize>,
 }
 
 impl ConfigError {
@@ -189,7 +187,6 @@ impl FieldError {
             message: message.into(),
             lacks_found: false,
             is_custom: false,
-            refused_text: None,
         }
     }
 
@@ -201,27 +198,22 @@ impl FieldError {
         }
     }
 
-    /// Records which text was refused. Its address tells it from equal texts of other fields.
-    pub(super) fn about(mut self, text: &str) -> Self {
-        self.refused_text = (!text.is_empty()).then(|| text.as_ptr().addr());
-        self
+    pub(super) fn missing() -> Self {
+        Self::new("it is missing and has no default")
     }
 
-    pub(super) fn refused_text(&self) -> Option<usize> {
-        self.refused_text
-    }
-
-    /// Names the field, whose parts are joined with `/`.
-    pub(super) fn at(mut self, field: &str) -> Self {
-        self.path = field.rsplit('/').map(str::to_owned).collect();
+    /// Names the field, innermost part first, unless the error names it more exactly.
+    pub(super) fn at(mut self, path: Vec<String>) -> Self {
+        if path.len() > self.path.len() {
+            self.path = path;
+        }
         self
     }
 
     /// Adds what was found, if the message lacks it.
-    pub(super) fn with_found(mut self, found: impl FnOnce() -> String) -> Self {
-        self.refused_text = None;
+    pub(super) fn with_found(mut self, found: &str) -> Self {
         if std::mem::take(&mut self.lacks_found) {
-            self.message = format!("{}, found {}", self.message, found());
+            self.message = format!("{}, found {found}", self.message);
         }
         self
     }

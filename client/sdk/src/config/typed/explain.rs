@@ -1,6 +1,6 @@
 //! The layers of a configuration key, and the one that applies at a place.
 
-use holdfast_model::rollout;
+use holdfast_model::{rollout, setting::Setting};
 use holdfast_proto::{Key, KeyRange, Revision};
 
 use super::layers::{Place, split};
@@ -58,8 +58,45 @@ impl Client {
             _ => false,
         };
         let all = own.map(|own| own.entry).into_iter().chain(page.entries);
-        Ok(layers(all, place, is_canary, page.revision))
+        let mut layers = layers(all, place, is_canary, page.revision);
+        if let Some(used) = layers.entries.iter_mut().find(|entry| entry.counts) {
+            let mut related = self.related_entries(text, page.revision).await?;
+            related.push(used.entry.clone());
+            used.counts = is_in_effect(text, &related, place, is_canary);
+        }
+        Ok(layers)
     }
+
+    /// The keys that can replace this one from a higher layer, as far as this identity may read them: those below it, and
+    /// those of the groups above it. The first part of a key is a prefix, and no group.
+    async fn related_entries(&self, key: &str, revision: u64) -> Result<Vec<Entry>, ReadError> {
+        let groups = key.match_indices('/').skip(1);
+        let above = groups.map(|(end, _)| format!("{}@", &key[..end]));
+        let mut entries = Vec::new();
+        for prefix in above.chain([format!("{key}/")]) {
+            let options = RangeOptions {
+                revision: Revision::new(revision),
+                ..RangeOptions::default()
+            };
+            match self.range_all(KeyRange::prefix(prefix), options).await {
+                Ok(page) => entries.extend(page.entries),
+                Err(ReadError::Denied { .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(entries)
+    }
+}
+
+fn is_in_effect(key: &str, entries: &[Entry], place: &Place, is_canary: bool) -> bool {
+    let keys = entries.iter().filter_map(|entry| {
+        let (field, layer) = split("", entry).ok()?;
+        let rank = place.selector.rank(&layer, is_canary)?;
+        Some((field, rank, entry.value.as_ref()?))
+    });
+    let (settings, clashes) = Setting::<()>::of_layers(None, keys, None);
+    // A clash is an error of the configuration, and no replacement.
+    settings.contains_key(key) || !clashes.is_empty()
 }
 
 fn layers(

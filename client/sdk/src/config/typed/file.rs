@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use holdfast_formats::{FileFormat, SettingsFile, limits};
+use holdfast_formats::{FileFormat, FileWarning, SettingsFile, limits};
 use serde::de::DeserializeOwned;
 
 use super::{
@@ -97,6 +97,12 @@ impl<T: DeserializeOwned> FileFollower<T> {
         let mut file = SettingsFile::new(format.ok_or_else(|| unusable(path, UNKNOWN_FORMAT))?);
         file.path.clone_from(path);
         let content = file.read(bytes).map_err(|error| unusable(path, error))?;
+        for (_, warning) in FileWarning::summarize(&content.warnings) {
+            tracing::warn!(file = %path.display(), "{warning}");
+        }
+        if !content.nulls.is_empty() {
+            tracing::warn!(file = %path.display(), keys = ?content.nulls, "left out, because they are null");
+        }
         let mut entries = Vec::new();
         for parameter in content.document.entries {
             let key = Key::try_from(&parameter.key).map_err(|error| unusable(path, error))?;

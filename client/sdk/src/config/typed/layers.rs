@@ -110,6 +110,19 @@ impl Place {
         (chosen, invalid)
     }
 
+    /// The field, the priority and the value of each entry.
+    pub(in crate::config) fn ranked<'a>(
+        &self,
+        chosen: &'a BTreeMap<String, Chosen>,
+    ) -> impl Iterator<Item = (&'a str, usize, &'a Value)> {
+        chosen
+            .iter()
+            .filter_map(|(field, Chosen { layer, entry })| {
+                let rank = self.selector.rank(layer, true)?;
+                Some((field.as_str(), rank, entry.value.as_ref()?))
+            })
+    }
+
     /// Whether a rollout has selected this instance.
     fn is_in_rollout(&self, prefix: &str, view: &MirrorView) -> bool {
         let Some(instance) = &self.instance else {

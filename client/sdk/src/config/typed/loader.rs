@@ -6,24 +6,22 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
-    time::SystemTime,
 };
 
-use holdfast_model::layer::split_name;
-use holdfast_proto::{Key, Timestamp};
+use holdfast_model::{layer::split_name, setting::Clash};
+use holdfast_proto::Key;
 use serde::de::DeserializeOwned;
 use serde_json::Value as Json;
 
 use super::{
-    ConfigError, Explanation, Loaded, deserialize,
+    ConfigError, Loaded,
+    deserialize::{self, Node},
     layers::{Chosen, InvalidKey, Place},
     open::Validator,
-    tree::{self, Fields},
+    sources::Sources,
     unused,
 };
-use crate::{
-    Entry, Layer, MirrorView, Override, client::SecretFilter, config::mirror::SecretSnapshot,
-};
+use crate::{Entry, MirrorView, Override, client::SecretFilter, config::mirror::SecretSnapshot};
 
 /// Converts a state of the prefix into a configuration.
 pub(super) struct ConfigLoader<T> {
@@ -49,20 +47,23 @@ impl<T: DeserializeOwned> ConfigLoader<T> {
             });
         }
         let chosen = self.choose(view)?;
-        let overlay = active_override.map(|active_override| active_override.tree());
-        let fields = tree::build(self.defaults.as_ref(), &chosen, overlay)?;
-        let (value, secrets) = read(&fields, &chosen, secrets)?;
+        let overlay = active_override.map(|it| Json::Object(it.tree().clone()));
+        let keys = self.place.ranked(&chosen);
+        let (mut settings, clashes) =
+            Node::of_layers(self.defaults.as_ref(), keys, overlay.as_ref());
+        if let Some(clash) = clashes.first() {
+            return Err(clash_error(clash, &chosen));
+        }
+        let (value, secrets) = read(&mut settings, &chosen, secrets)?;
         (self.validator)(&value).map_err(ConfigError::Invalid)?;
         self.record_used(view);
+        let sources = Sources::of(&settings, &chosen, active_override.map(Arc::as_ref));
         Ok(Loaded {
             value: Arc::new(value),
             revision: view.revision(),
             secrets,
-            sources: sources(
-                self.defaults.as_ref(),
-                chosen,
-                active_override.map(|active_override| &**active_override),
-            ),
+            sources: sources.fields,
+            unused: sources.unused,
             active_override: active_override.cloned(),
         })
     }
@@ -106,6 +107,20 @@ impl<T: DeserializeOwned> ConfigLoader<T> {
     }
 }
 
+fn clash_error(clash: &Clash, chosen: &BTreeMap<String, Chosen>) -> ConfigError {
+    let key = |field: &str| chosen[field].entry.key.clone();
+    match clash {
+        Clash::Below(above, below) => ConfigError::Clash {
+            key: key(above),
+            below: key(below),
+        },
+        Clash::Spelling(_, field) => ConfigError::Key {
+            key: key(field),
+            why: "another key has the same name without its encoding; delete one of them",
+        },
+    }
+}
+
 fn lacks_slash(prefix: &str, key: &Key) -> bool {
     prefix.ends_with(|last| last != '/') && name_of(key, prefix).starts_with('/')
 }
@@ -118,7 +133,7 @@ fn name_of<'a>(key: &'a Key, prefix: &str) -> &'a str {
 
 /// Returns the value, and the keys of the secrets that it contains.
 fn read<T: DeserializeOwned>(
-    fields: &Fields<'_>,
+    settings: &mut Node,
     chosen: &BTreeMap<String, Chosen>,
     secrets: &SecretSnapshot,
 ) -> Result<(T, BTreeSet<Key>), ConfigError> {
@@ -126,7 +141,7 @@ fn read<T: DeserializeOwned>(
         .iter()
         .filter_map(|(field, chosen)| Some((field.clone(), secrets.get(&chosen.entry)?.clone())));
     let (value, requested) =
-        holdfast_seal::field::resolving(revealed.collect(), || deserialize::read(fields));
+        holdfast_seal::field::resolving(revealed.collect(), || deserialize::read(settings));
     let mut used = BTreeSet::new();
     // Also after a success: an untagged enum takes a missing secret for another variant.
     for Chosen { entry, .. } in requested.iter().filter_map(|field| chosen.get(field)) {
@@ -141,78 +156,4 @@ fn read<T: DeserializeOwned>(
         used.insert(key);
     }
     Ok((value?, used))
-}
-
-/// Describes the origin of each field.
-fn sources(
-    defaults: Option<&Json>,
-    chosen: BTreeMap<String, Chosen>,
-    active_override: Option<&Override>,
-) -> BTreeMap<String, Explanation> {
-    let mut sources = BTreeMap::new();
-    if let Some(Json::Object(fields)) = defaults {
-        name_defaults("", fields, &mut sources);
-    }
-    let of_keys = chosen.into_iter().map(|(field, Chosen { layer, entry })| {
-        let explanation = Explanation {
-            layer,
-            key: Some(entry.key.clone()),
-            revision: Some(entry.modified),
-            author: entry.author.clone(),
-            note: entry.note.clone(),
-            at: Some(entry.at),
-        };
-        (field, explanation)
-    });
-    sources.extend(of_keys);
-    if let Some(active_override) = active_override {
-        for field in active_override.fields() {
-            // The override also replaces fields above and below.
-            let is_of = |name: &str, other: &str| {
-                name.strip_prefix(other)
-                    .is_some_and(|rest| rest.starts_with('/'))
-            };
-            sources.retain(|name, _| !is_of(name, &field) && !is_of(&field, name));
-            sources.insert(field, of_override(active_override));
-        }
-    }
-    sources
-}
-
-fn of_override(active_override: &Override) -> Explanation {
-    let signed = active_override
-        .signed()
-        .duration_since(SystemTime::UNIX_EPOCH);
-    let signed_ms = signed.map_or(0, |since| since.as_millis());
-    Explanation {
-        layer: Layer::Override,
-        key: None,
-        revision: None,
-        author: active_override.signer().to_owned(),
-        note: active_override.reason().to_owned(),
-        at: Some(Timestamp::from_millis(signed_ms as u64)),
-    }
-}
-
-fn name_defaults(
-    above: &str,
-    fields: &serde_json::Map<String, Json>,
-    sources: &mut BTreeMap<String, Explanation>,
-) {
-    for (name, value) in fields {
-        let field = format!("{above}{name}");
-        if let Json::Object(fields) = value {
-            name_defaults(&format!("{field}/"), fields, sources);
-            continue;
-        }
-        let explanation = Explanation {
-            layer: Layer::Default,
-            key: None,
-            revision: None,
-            author: String::new(),
-            note: String::new(),
-            at: None,
-        };
-        sources.insert(field, explanation);
-    }
 }

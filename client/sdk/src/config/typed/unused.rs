@@ -2,6 +2,7 @@
 
 use std::{fmt, iter};
 
+use holdfast_proto::name::decode_or_keep;
 use serde::de::{
     self, DeserializeOwned, Deserializer, IntoDeserializer, Visitor, value::MapDeserializer,
 };
@@ -40,6 +41,7 @@ impl<'de> Deserializer<'de> for Probe<'_> {
             return Err(Outcome::MayBeRead);
         }
         let (name, rest) = self.0.split_once('/').unwrap_or((self.0, ""));
+        let name = decode_or_keep(name);
         visitor.visit_map(MapDeserializer::new(iter::once((name, Probe(rest)))))
     }
 
@@ -61,8 +63,8 @@ impl<'de> Deserializer<'de> for Probe<'_> {
         variants: &'static [&'static str],
         _: V,
     ) -> Result<V::Value, Outcome> {
-        let name = self.0.split('/').next().unwrap_or_default();
-        if name.is_empty() || variants.is_empty() || variants.contains(&name) {
+        let name = decode_or_keep(self.0.split('/').next().unwrap_or_default());
+        if name.is_empty() || variants.is_empty() || variants.contains(&name.as_str()) {
             Err(Outcome::MayBeRead)
         } else {
             Err(Outcome::Ignored)

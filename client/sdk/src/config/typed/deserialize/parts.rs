@@ -1,140 +1,155 @@
-//! Access to the parts of a value: fields, items and enum variants.
+//! Access to the parts of a node: fields, items and enum variants.
+//!
+//! A part whose type serde names can be read repeatedly, so it is adapted by itself. A seed can be used only once, so such a
+//! part is adapted together with the nearest node above it whose type is known.
 
-use serde::de::{DeserializeSeed, EnumAccess, MapAccess, SeqAccess, value::StrDeserializer};
-use serde_json::Value as Json;
+use std::slice;
 
-use super::Reader;
-use crate::config::typed::{
-    error::FieldError,
-    tree::{Fields, Tree},
+use holdfast_model::setting::Scalar;
+use serde::de::{
+    Deserialize, DeserializeSeed, Deserializer, EnumAccess, MapAccess, SeqAccess, VariantAccess,
+    Visitor,
 };
 
-/// The fields of a group.
-pub(super) struct Map<'t> {
-    fields: std::collections::btree_map::Iter<'t, &'t str, Tree<'t>>,
-    next: Option<(&'t str, &'t Tree<'t>)>,
+use super::{FieldError, Node, read_part, reader::Reader};
+
+pub(super) struct Parts<'n> {
+    rest: slice::IterMut<'n, Node>,
+    has_parsed_names: bool,
+    in_secret: bool,
 }
 
-impl<'t> Map<'t> {
-    pub(super) fn new(fields: &'t Fields<'t>) -> Self {
+impl<'n> Parts<'n> {
+    pub(super) fn of(Reader { node, in_secret }: Reader<'n>) -> Self {
+        let parts = node.content.parts_mut();
         Self {
-            fields: fields.iter(),
-            next: None,
+            rest: parts.map(|parts| parts.iter_mut()).unwrap_or_default(),
+            has_parsed_names: node.state.has_parsed_names,
+            in_secret,
         }
+    }
+
+    /// The name of the next part as a value, because names can be newtypes, enums or numbers.
+    fn next_name(&self) -> Option<Node> {
+        let text = &self.rest.as_slice().first()?.name;
+        let parsed = self.has_parsed_names.then(|| Scalar::parse(text)).flatten();
+        let mut name = Node::absent("");
+        name.content = parsed.unwrap_or_else(|| Scalar::Text(text.clone())).into();
+        Some(name)
+    }
+
+    fn next_part(&mut self) -> &'n mut Node {
+        self.rest.next().expect("a value comes after its name")
     }
 }
 
-impl<'de> MapAccess<'de> for Map<'de> {
+impl<'de> MapAccess<'de> for Parts<'_> {
     type Error = FieldError;
 
     fn next_key_seed<K: DeserializeSeed<'de>>(
         &mut self,
         seed: K,
     ) -> Result<Option<K::Value>, FieldError> {
-        let Some((name, tree)) = self.fields.next() else {
+        let Some(node) = &mut self.next_name() else {
             return Ok(None);
         };
-        self.next = Some((name, tree));
-        seed.deserialize(StrDeserializer::new(name)).map(Some)
+        let in_secret = false;
+        seed.deserialize(Reader { node, in_secret }).map(Some)
     }
 
     fn next_value_seed<V: DeserializeSeed<'de>>(
         &mut self,
         seed: V,
     ) -> Result<V::Value, FieldError> {
-        let (name, tree) = self.next.take().expect("a value comes after its key");
-        seed.deserialize(Reader::of(tree))
-            .map_err(|error| error.below(name))
+        let node = self.next_part();
+        node.state.is_buffered = true;
+        let in_secret = self.in_secret;
+        let value = Reader { node, in_secret }.offer(seed);
+        value.map_err(|error| error.below(&node.name))
     }
-}
 
-/// The fields of a JSON object.
-pub(super) struct JsonMap<'t> {
-    in_secret: bool,
-    fields: serde_json::map::Iter<'t>,
-    next: Option<(&'t str, &'t Json)>,
-}
+    fn next_value<V: Deserialize<'de>>(&mut self) -> Result<V, FieldError> {
+        let node = self.next_part();
+        read_part(node, self.in_secret).map_err(|error| error.below(&node.name))
+    }
 
-impl<'t> JsonMap<'t> {
-    pub(super) fn new(fields: &'t serde_json::Map<String, Json>, in_secret: bool) -> Self {
-        Self {
-            in_secret,
-            fields: fields.iter(),
-            next: None,
+    fn next_entry<K: Deserialize<'de>, V: Deserialize<'de>>(
+        &mut self,
+    ) -> Result<Option<(K, V)>, FieldError> {
+        match self.next_key()? {
+            Some(name) => Ok(Some((name, self.next_value()?))),
+            None => Ok(None),
         }
     }
 }
 
-impl<'de> MapAccess<'de> for JsonMap<'de> {
-    type Error = FieldError;
-
-    fn next_key_seed<K: DeserializeSeed<'de>>(
-        &mut self,
-        seed: K,
-    ) -> Result<Option<K::Value>, FieldError> {
-        let Some((name, json)) = self.fields.next() else {
-            return Ok(None);
-        };
-        self.next = Some((name, json));
-        seed.deserialize(StrDeserializer::new(name)).map(Some)
-    }
-
-    fn next_value_seed<V: DeserializeSeed<'de>>(
-        &mut self,
-        seed: V,
-    ) -> Result<V::Value, FieldError> {
-        let (name, json) = self.next.take().expect("a value comes after its key");
-        seed.deserialize(Reader::of_json(json, self.in_secret))
-            .map_err(|error| error.below(name))
-    }
-}
-
-/// The items of a JSON array.
-pub(super) struct Items<'t> {
-    in_secret: bool,
-    items: std::iter::Enumerate<std::slice::Iter<'t, Json>>,
-}
-
-impl<'t> Items<'t> {
-    pub(super) fn new(items: &'t [Json], in_secret: bool) -> Self {
-        Self {
-            in_secret,
-            items: items.iter().enumerate(),
-        }
-    }
-}
-
-impl<'de> SeqAccess<'de> for Items<'de> {
+impl<'de> SeqAccess<'de> for Parts<'_> {
     type Error = FieldError;
 
     fn next_element_seed<T: DeserializeSeed<'de>>(
         &mut self,
         seed: T,
     ) -> Result<Option<T::Value>, FieldError> {
-        let Some((index, item)) = self.items.next() else {
-            return Ok(None);
-        };
-        seed.deserialize(Reader::of_json(item, self.in_secret))
-            .map(Some)
-            .map_err(|error| error.below(&index.to_string()))
+        let has_next = self.rest.len() > 0;
+        has_next.then(|| self.next_value_seed(seed)).transpose()
+    }
+
+    fn next_element<T: Deserialize<'de>>(&mut self) -> Result<Option<T>, FieldError> {
+        let has_next = self.rest.len() > 0;
+        has_next.then(|| self.next_value()).transpose()
     }
 }
 
-/// An enum variant with its content.
-pub(super) struct Variant<'t> {
-    pub(super) name: &'t str,
-    pub(super) content: Reader<'t>,
-}
-
-impl<'de> EnumAccess<'de> for Variant<'de> {
+impl<'de> EnumAccess<'de> for Parts<'_> {
     type Error = FieldError;
-    type Variant = Reader<'de>;
+    type Variant = Self;
 
     fn variant_seed<V: DeserializeSeed<'de>>(
-        self,
+        mut self,
         seed: V,
-    ) -> Result<(V::Value, Reader<'de>), FieldError> {
-        let variant = seed.deserialize(StrDeserializer::<FieldError>::new(self.name))?;
-        Ok((variant, self.content))
+    ) -> Result<(V::Value, Self), FieldError> {
+        let variant = self.next_key_seed(seed)?;
+        Ok((variant.expect("an enum is a group of one field"), self))
+    }
+}
+
+impl<'de> VariantAccess<'de> for Parts<'_> {
+    type Error = FieldError;
+
+    fn unit_variant(self) -> Result<(), FieldError> {
+        Ok(())
+    }
+
+    fn newtype_variant_seed<T: DeserializeSeed<'de>>(
+        mut self,
+        seed: T,
+    ) -> Result<T::Value, FieldError> {
+        self.next_value_seed(seed)
+    }
+
+    fn newtype_variant<T: Deserialize<'de>>(mut self) -> Result<T, FieldError> {
+        self.next_value()
+    }
+
+    fn tuple_variant<V: Visitor<'de>>(self, _: usize, visitor: V) -> Result<V::Value, FieldError> {
+        self.newtype_variant_seed(VisitorSeed(visitor))
+    }
+
+    fn struct_variant<V: Visitor<'de>>(
+        self,
+        _: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, FieldError> {
+        self.newtype_variant_seed(VisitorSeed(visitor))
+    }
+}
+
+struct VisitorSeed<V>(V);
+
+impl<'de, V: Visitor<'de>> DeserializeSeed<'de> for VisitorSeed<V> {
+    type Value = V::Value;
+
+    fn deserialize<D: Deserializer<'de>>(self, from: D) -> Result<V::Value, D::Error> {
+        from.deserialize_any(self.0)
     }
 }

@@ -1,0 +1,244 @@
+//! The edges of the laws, and the cost of reading.
+
+use std::{cell::Cell, collections::BTreeMap, fmt::Debug, net::IpAddr};
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Deserializer, Serialize, de::DeserializeOwned};
+use serde_json::{Value as Json, json};
+
+use crate::{
+    Config, ConfigSchema, Layer, Place, SchemaChecker, Value,
+    config::{schema::generate::schema_of, values::fields},
+    testing::MemoryStore,
+};
+
+#[derive(Debug, PartialEq, Deserialize)]
+struct Flat<T> {
+    #[serde(flatten)]
+    all: T,
+}
+
+#[derive(Debug, PartialEq, Deserialize, Serialize, JsonSchema)]
+struct One<T> {
+    field: T,
+}
+
+#[derive(Debug, PartialEq, Deserialize)]
+#[serde(untagged)]
+enum Archive {
+    Disk { path: String },
+    Remote { bucket: String, region: String },
+}
+
+/// `keys` has the complete names of the keys.
+fn open<T>(keys: &Json, defaults: &Json) -> Result<Config<T>, String>
+where
+    T: DeserializeOwned + Send + Sync + 'static,
+{
+    let store = MemoryStore::new();
+    let keys = keys.as_object().unwrap().iter();
+    store.put_all(keys.map(|(key, json)| (key, Value::Json(json.to_string()))));
+    let builder = store.config("").node("n1").defaults(defaults);
+    builder.open_blocking().map_err(|error| error.to_string())
+}
+
+/// The value or the error, which must be the same from serde's buffer.
+fn read<T>(keys: Json, defaults: Json) -> String
+where
+    T: Debug + DeserializeOwned + Send + Sync + 'static,
+{
+    let direct = open::<One<T>>(&keys, &defaults).map(|it| format!("{:?}", it.load().field));
+    let buffered = open::<Flat<One<T>>>(&keys, &defaults);
+    let buffered = buffered.map(|it| format!("{:?}", it.load().all.field));
+    assert_eq!(direct, buffered);
+    direct.unwrap_or_else(|error| error)
+}
+
+#[test]
+fn errors_name_their_field() {
+    let none = || json!({});
+    for (error, expected) in [
+        (
+            read::<String>(json!({"field": 1.1}), none()),
+            "field: expected a string, found float",
+        ),
+        (
+            read::<u8>(json!({"field": null}), json!({"field": 1})),
+            "field: expected u8, found null",
+        ),
+        (
+            read::<Vec<u8>>(json!({"other": 1}), none()),
+            "field: it is missing",
+        ),
+        (
+            read::<One<u8>>(json!({"other": 1}), none()),
+            "field.field: it is missing",
+        ),
+        (
+            read::<Vec<IpAddr>>(json!({"field": ["::1", "x"]}), none()),
+            "field.1: invalid IP",
+        ),
+        (
+            read::<BTreeMap<u8, u8>>(json!({"field/1": 1, "field/x": 2}), none()),
+            "field.x: expected u8, found another name",
+        ),
+        (
+            read::<Archive>(
+                json!({"field/bucket": "b"}),
+                json!({"field": {"path": "p"}}),
+            ),
+            "field: data did not match any variant",
+        ),
+        (
+            read::<Json>(json!({"field/5%": 1, "field/5%25": 2}), none()),
+            "field/5%25 is not a valid key",
+        ),
+    ] {
+        assert!(error.starts_with(expected), "{error}");
+    }
+}
+
+#[test]
+fn a_name_that_cannot_be_decoded_stays_literal() {
+    let keys = json!({"field/50%": 1, "field/%2f": 2, "field/%2Fapi": 3});
+    let map = read::<BTreeMap<String, u8>>(keys, json!({}));
+    assert_eq!(map, r#"{"%2f": 2, "/api": 3, "50%": 1}"#);
+}
+
+#[test]
+fn a_higher_layer_excuses_no_mistake_in_a_structure() {
+    #[derive(Debug, PartialEq, Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Strict {
+        host: String,
+        #[serde(alias = "max")]
+        size: Option<u8>,
+    }
+    for (mistakes, expected) in [
+        (json!({"sise": 1}), "field: there is no field sise"),
+        (json!({"size": "x"}), "field.size: expected u8"),
+        (
+            json!({"size": 1, "max": 2}),
+            "field: the field size is set under several",
+        ),
+    ] {
+        let keys = json!({"field": mistakes, "field/host@node:n1": "b"});
+        let error = read::<Strict>(keys, json!({"field": {"host": "a"}}));
+        assert!(error.starts_with(expected), "{error}");
+    }
+}
+
+#[test]
+fn a_flattened_option_keeps_its_defaults_beside_another_variant() {
+    #[derive(Deserialize)]
+    struct Both {
+        #[serde(flatten)]
+        option: Option<One<u8>>,
+        #[serde(flatten)]
+        archive: Archive,
+    }
+    let keys = json!({"bucket": "b", "region": "r"});
+    let config = open::<Both>(&keys, &json!({"field": 1, "path": "p"})).unwrap();
+    assert_eq!(config.load().option, Some(One { field: 1 }));
+    assert!(matches!(config.load().archive, Archive::Remote { .. }));
+}
+
+#[test]
+fn explain_follows_aliases_and_variants() {
+    #[derive(Debug, PartialEq, Deserialize)]
+    #[serde(tag = "kind")]
+    enum Tagged {
+        Disk {
+            path: String,
+        },
+        Remote {
+            #[serde(alias = "max")]
+            limit: u8,
+        },
+        #[serde(other)]
+        Unknown,
+    }
+    let defaults = json!({"field": {"kind": "Disk", "path": "p", "limit": 1}});
+    let keys = json!({"field/kind": "Remote", "field/max": "2"});
+    let config = open::<One<Tagged>>(&keys, &defaults).unwrap();
+    assert_eq!(config.explain("field.limit").unwrap().layer, Layer::Cluster);
+    assert_eq!(config.explain("field.path"), None);
+    assert_eq!(read::<Tagged>(keys, defaults), "Remote { limit: 2 }");
+}
+
+#[test]
+fn dates_are_text_or_those_of_toml() {
+    let keys = json!({"field": ["2024-01-02", {"$datetime": "2024-01-03"}]});
+    let dates = open::<One<Vec<toml::value::Datetime>>>(&keys, &json!({})).unwrap();
+    assert_eq!(dates.load().field[1].to_string(), "2024-01-03");
+    assert_eq!(
+        read::<Vec<String>>(keys, json!({})),
+        r#"["2024-01-02", "2024-01-03"]"#
+    );
+}
+
+#[test]
+fn a_value_that_would_read_back_as_another_is_not_saved() {
+    fn assert_refused(field: impl Serialize) {
+        let error = fields("p/", &One { field }).unwrap_err();
+        assert!(error.starts_with("p/field: "), "{error}");
+    }
+    assert_refused(Some(None::<u8>));
+    assert_refused(Some(f64::NAN));
+    assert_refused([Some(f32::INFINITY)]);
+    assert_refused(u128::MAX);
+    assert_refused(BTreeMap::from([((1, 2), 3)]));
+    assert!(fields("p/", &[1]).is_err());
+}
+
+#[test]
+fn the_schema_of_a_released_service_refuses_what_that_service_cannot_read() {
+    let keys = fields("", &json!({"field": 2027})).unwrap();
+    let accepts = |schema| {
+        let checker = SchemaChecker::new(schema).unwrap();
+        checker.check(&Place::default(), &keys).is_empty()
+    };
+    let present = schema_of::<One<String>>("", "web", "2");
+    assert!(!accepts(ConfigSchema::new(
+        "",
+        "web",
+        "1",
+        present.schema.clone()
+    )));
+    assert!(accepts(
+        ConfigSchema::from_json(&present.to_json()).unwrap()
+    ));
+}
+
+#[test]
+fn each_entry_of_a_map_is_read_a_few_times() {
+    thread_local!(static READS: Cell<usize> = const { Cell::new(0) });
+
+    struct Counted<T>(T);
+
+    impl<'de, T: Deserialize<'de>> Deserialize<'de> for Counted<T> {
+        fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+            READS.set(READS.get() + 1);
+            T::deserialize(from).map(Self)
+        }
+    }
+
+    type Map<T> = BTreeMap<String, Counted<T>>;
+
+    fn assert_linear<T>(value: fn(usize) -> Json, length: fn(&T) -> usize)
+    where
+        T: DeserializeOwned + Send + Sync + 'static,
+    {
+        READS.set(0);
+        let keys = (0..3_000).map(|it| (format!("k{it}"), value(it))).collect();
+        let config = open::<T>(&keys, &json!({"default": value(0)})).unwrap();
+        assert_eq!(length(&config.load()), 3_001);
+        assert!(READS.get() < 30 * 3_000, "{} reads", READS.get());
+    }
+
+    let text = |number: usize| json!(number.to_string());
+    assert_linear::<Flat<Map<u32>>>(text, |it| it.all.len());
+    assert_linear::<Flat<Option<Map<u32>>>>(text, |it| it.all.as_ref().unwrap().len());
+    assert_linear::<Flat<Map<String>>>(|number| json!(number), |it| it.all.len());
+    assert_linear::<Map<String>>(|number| json!(number), Map::len);
+}

@@ -1,0 +1,5 @@
+//! The laws of typed settings, as properties of generated values.
+
+mod edges;
+mod family;
+mod laws;

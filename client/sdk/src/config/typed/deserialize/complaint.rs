@@ -1,0 +1,156 @@
+//! The errors that a type raises in one attempt, including those that untagged enums and flattened options discard.
+
+use std::{cell::RefCell, fmt};
+
+use holdfast_model::setting::Scalar;
+use holdfast_seal::field::PLACEHOLDER;
+use serde::de::{self, Expected, Unexpected};
+
+use super::{FieldError, Id};
+
+/// What a type has refused.
+#[derive(Clone, PartialEq)]
+pub(super) enum Complaint {
+    /// The placeholder of this node. So the type reads that node.
+    Hidden(Id),
+    /// This value or name; `None`: a list, a group, bytes or a secret.
+    WrongType(Option<Scalar>),
+    /// A value of the right type.
+    WrongValue,
+    Missing(&'static str),
+    Duplicate(&'static str),
+    Unknown(String),
+    /// This node, which has already been adapted as far as possible.
+    Part(Id),
+    Other,
+}
+
+/// How an attempt went.
+#[derive(PartialEq)]
+pub(super) struct Run {
+    pub(super) result: Result<(), FieldError>,
+    pub(super) complaints: Vec<Complaint>,
+}
+
+impl Run {
+    pub(super) fn of(attempt: impl FnOnce() -> Result<(), FieldError>) -> Self {
+        let outer = COMPLAINTS.replace(Some(Vec::new()));
+        let result = attempt();
+        let complaints = COMPLAINTS.replace(outer).unwrap_or_default();
+        Self { result, complaints }
+    }
+
+    pub(super) fn is_clean(&self) -> bool {
+        self.result.is_ok() && self.complaints.is_empty()
+    }
+
+    /// The complaint that has ended it.
+    pub(super) fn fatal(&self) -> Option<&Complaint> {
+        self.complaints.last().filter(|_| self.result.is_err())
+    }
+
+    /// The other complaints. Each has ruled out a variant, or made an option `None`.
+    pub(super) fn discarded(&self) -> &[Complaint] {
+        &self.complaints[..self.complaints.len() - usize::from(self.fatal().is_some())]
+    }
+
+    pub(super) fn has_duplicate(&self) -> bool {
+        (self.complaints.iter()).any(|complaint| matches!(complaint, Complaint::Duplicate(_)))
+    }
+}
+
+impl Complaint {
+    pub(super) fn note(self) {
+        COMPLAINTS.with_borrow_mut(|complaints| {
+            if let Some(complaints) = complaints {
+                complaints.push(self);
+            }
+        });
+    }
+
+    fn about(found: Unexpected<'_>) -> Self {
+        Self::WrongType(match found {
+            Unexpected::Bytes(bytes) if let Some(id) = hidden(&String::from_utf8_lossy(bytes)) => {
+                return Self::Hidden(id);
+            }
+            Unexpected::Unit => Some(Scalar::Null),
+            Unexpected::Bool(flag) => Some(Scalar::Boolean(flag)),
+            Unexpected::Signed(number) => Some(Scalar::Signed(number)),
+            Unexpected::Unsigned(number) => Some(Scalar::Unsigned(number)),
+            // NaN would make a run differ from itself.
+            Unexpected::Float(number) if !number.is_nan() => Some(Scalar::Float(number)),
+            Unexpected::Str(text) => Some(Scalar::Text(text.to_owned())),
+            _ => None,
+        })
+    }
+}
+
+/// Bytes that are no text, so that ordinary types refuse them, and that name a node in the refusal.
+pub(super) fn placeholder(Id(number): Id) -> Vec<u8> {
+    [PLACEHOLDER, number.to_string().as_bytes()].concat()
+}
+
+fn hidden(lossy_text: &str) -> Option<Id> {
+    let number = lossy_text.strip_prefix(&*String::from_utf8_lossy(PLACEHOLDER))?;
+    number.parse().ok().map(Id)
+}
+
+/// Serde's default messages quote the value. These do not.
+impl de::Error for FieldError {
+    fn custom<T: fmt::Display>(message: T) -> Self {
+        Complaint::Other.note();
+        Self::custom_error(message.to_string())
+    }
+
+    fn invalid_type(found: Unexpected<'_>, expected: &dyn Expected) -> Self {
+        Complaint::about(found).note();
+        match found {
+            // Only the references to secrets are newtypes.
+            Unexpected::NewtypeStruct => Self::new(
+                "a secret is stored for a field that is not secret; use the type `Secret`",
+            ),
+            _ => Self::expecting(expected),
+        }
+    }
+
+    fn invalid_value(found: Unexpected<'_>, expected: &dyn Expected) -> Self {
+        match found {
+            // Bytes for a text, or several variants for an enum.
+            Unexpected::Bytes(_) | Unexpected::Map => Complaint::about(found).note(),
+            _ => Complaint::WrongValue.note(),
+        }
+        Self::expecting(expected)
+    }
+
+    fn unknown_variant(found: &str, expected: &'static [&'static str]) -> Self {
+        let complaint = hidden(found).map_or(Complaint::WrongValue, Complaint::Hidden);
+        complaint.note();
+        let known = expected.join(", ");
+        Self::new(format!("it is not one of the allowed values ({known})"))
+    }
+
+    fn unknown_field(field: &str, expected: &'static [&'static str]) -> Self {
+        Complaint::Unknown(field.to_owned()).note();
+        let known = expected.join(", ");
+        Self::new(format!(
+            "there is no field {field}; the known fields are {known}"
+        ))
+    }
+
+    fn missing_field(field: &'static str) -> Self {
+        Complaint::Missing(field).note();
+        Self::missing().below(field)
+    }
+
+    fn duplicate_field(field: &'static str) -> Self {
+        Complaint::Duplicate(field).note();
+        Self::new(format!(
+            "the field {field} is set under several of its names; keep one of them"
+        ))
+    }
+}
+
+thread_local! {
+    /// Serde passes no state through its buffer.
+    static COMPLAINTS: RefCell<Option<Vec<Complaint>>> = const { RefCell::new(None) };
+}

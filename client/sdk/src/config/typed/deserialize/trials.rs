@@ -1,0 +1,145 @@
+//! Attempts to read a node, with and without changes to it.
+
+use std::mem;
+
+use holdfast_model::setting::Origin;
+
+use super::{FieldError, Id, Node, complaint::Run};
+
+/// Reads a node into its type.
+pub(super) type Attempt<'a> = &'a mut dyn FnMut(&mut Node) -> Result<(), FieldError>;
+
+/// The positions of the parts that lead from the root to a node.
+pub(super) type Path = [usize];
+
+pub(super) struct Trials<'a> {
+    root: &'a mut Node,
+    attempt: Attempt<'a>,
+}
+
+impl<'a> Trials<'a> {
+    pub(super) fn new(root: &'a mut Node, attempt: Attempt<'a>) -> Self {
+        Self { root, attempt }
+    }
+
+    pub(super) fn run(&mut self) -> Run {
+        Run::of(|| (self.attempt)(self.root))
+    }
+
+    /// Afterwards, undoes what `experiment` has changed at this path and below it.
+    pub(super) fn tentatively<R>(
+        &mut self,
+        at: &Path,
+        experiment: impl FnOnce(&mut Self) -> R,
+    ) -> R {
+        let saved = self.node(at).clone();
+        let result = experiment(self);
+        *self.node(at) = saved;
+        result
+    }
+
+    /// Runs with another node at a path.
+    pub(super) fn run_instead(&mut self, at: &Path, other: Node) -> Run {
+        let own = mem::replace(self.node(at), other);
+        let run = self.run();
+        *self.node(at) = own;
+        run
+    }
+
+    /// Runs with one more part in a group or a list.
+    pub(super) fn run_with(&mut self, group: &Path, position: usize, part: Node) -> Run {
+        self.parts(group).insert(position, part);
+        let run = self.run();
+        self.parts(group).remove(position);
+        run
+    }
+
+    pub(super) fn run_without(&mut self, group: &Path, position: usize) -> Run {
+        let part = self.parts(group).remove(position);
+        let run = self.run();
+        self.parts(group).insert(position, part);
+        run
+    }
+
+    /// Runs with a placeholder of the same name behind a part. The type notices that only after it has accepted the part.
+    pub(super) fn run_repeating(&mut self, group: &Path, position: usize) -> Run {
+        let mut twin = Node::absent(&self.parts(group)[position].name);
+        twin.state.is_hidden = true;
+        self.run_with(group, position + 1, twin)
+    }
+
+    /// Whether the result depends on a buffered node: without it, the attempt ends otherwise, or one more variant fails.
+    pub(super) fn is_used(&mut self, id: Id) -> bool {
+        let Some(path) = self.find(id) else {
+            return false;
+        };
+        let with = self.run();
+        self.node(&path).state.is_hidden = true;
+        let without = self.run();
+        self.node(&path).state.is_hidden = false;
+        with.fatal() != without.fatal() || with.complaints.len() != without.complaints.len()
+    }
+
+    pub(super) fn node(&mut self, path: &Path) -> &mut Node {
+        (path.iter()).fold(self.root, |node, position| &mut parts(node)[*position])
+    }
+
+    pub(super) fn parts(&mut self, path: &Path) -> &mut Vec<Node> {
+        parts(self.node(path))
+    }
+
+    /// Does not look into hidden nodes.
+    pub(super) fn find(&self, id: Id) -> Option<Vec<usize>> {
+        self.select(&|node| node.state.id == id).pop()
+    }
+
+    /// The nodes with a property that these trials adapt, and their parts. A group precedes its fields.
+    pub(super) fn select(&self, is_wanted: &dyn Fn(&Node) -> bool) -> Vec<Vec<usize>> {
+        let mut found = Vec::new();
+        collect(self.root, is_wanted, &mut Vec::new(), &mut found);
+        found
+    }
+}
+
+/// A path and those above it, ending with the root.
+pub(super) fn upwards(path: &Path) -> impl DoubleEndedIterator<Item = &Path> {
+    (0..=path.len()).rev().map(|length| &path[..length])
+}
+
+/// Whether the fields of a group come from several layers, and are few enough to be those of a structure.
+pub(super) fn is_layered(node: &Node) -> bool {
+    let fields = node.content.parts();
+    fields.len() <= MAX_FIELDS && fields.iter().any(|field| is_below(field, node.rank))
+}
+
+/// Whether only layers below this rank have a node.
+pub(super) fn is_below(node: &Node, rank: usize) -> bool {
+    node.rank < rank && node.origin != Origin::Absent
+}
+
+fn parts(node: &mut Node) -> &mut Vec<Node> {
+    let parts = node.content.parts_mut();
+    parts.expect("paths lead through groups and lists")
+}
+
+fn collect(
+    node: &Node,
+    is_wanted: &dyn Fn(&Node) -> bool,
+    path: &mut Vec<usize>,
+    found: &mut Vec<Vec<usize>>,
+) {
+    if is_wanted(node) {
+        found.push(path.clone());
+    }
+    if node.state.is_hidden || node.state.outcome.is_some() {
+        return;
+    }
+    for (position, part) in node.content.parts().iter().enumerate() {
+        path.push(position);
+        collect(part, is_wanted, path, found);
+        path.pop();
+    }
+}
+
+/// Trials for each field take quadratic time. A larger group is a map, which has neither variants nor aliases.
+const MAX_FIELDS: usize = 256;

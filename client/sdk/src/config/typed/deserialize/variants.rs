@@ -1,0 +1,165 @@
+//! Removes the fields that lower layers have for another variant of an enum.
+
+use std::cmp::Reverse;
+
+use holdfast_model::setting::{Content, Member, Scalar, choose_variants};
+
+use super::{
+    Id, Node,
+    complaint::{Complaint, Run},
+    trials::{Path, Trials, is_below, is_layered, upwards},
+};
+
+/// The groups in which a lower layer could choose the variant without any complaint.
+pub(super) fn layered_groups(trials: &mut Trials<'_>) -> Vec<Id> {
+    let paths = trials.select(&|node| {
+        let is_buffered = node.content.parts().iter().any(|it| it.state.is_buffered);
+        is_buffered && node.state.outcome.is_none() && is_layered(node)
+    });
+    paths.iter().map(|it| trials.node(it).state.id).collect()
+}
+
+/// Lets the higher layers choose the variants of untagged and flattened enums.
+pub(super) fn choose(trials: &mut Trials<'_>) {
+    for id in layered_groups(trials) {
+        let Some(group) = trials.find(id) else {
+            continue;
+        };
+        let lowest = trials.parts(&group).iter().map(|field| field.rank).min();
+        let lost = unused(trials, &group, |field| Some(field.rank) > lowest);
+        if !lost.is_empty() {
+            choose_flattened(trials, &group, &lost);
+            choose_untagged(trials, &group, lost);
+        }
+    }
+}
+
+/// After a higher layer has set a tag, removes the lower field that its variant has refused: one that it does not
+/// know, or the whole content beside the tag. Returns the group of that field.
+pub(super) fn remove_foreign(trials: &mut Trials<'_>, last: &Path, run: &Run) -> Option<Id> {
+    for group in upwards(last) {
+        let fields = trials.node(group).content.parts();
+        let (position, tag_rank) = match run.fatal()? {
+            Complaint::Unknown(name) => (
+                fields.iter().position(|field| field.name == *name),
+                upwards(group).find_map(|above| Some(tag(trials, above)?.1.rank)),
+            ),
+            Complaint::WrongType(_) if fields.len() == 2 && last.len() == group.len() + 1 => {
+                (last.last().copied(), adjacent_tag(trials, group, run))
+            }
+            _ => continue,
+        };
+        if let Some((position, tag_rank)) = position.zip(tag_rank)
+            && is_below(&trials.parts(group)[position], tag_rank)
+            && trials.run_without(group, position) != *run
+        {
+            // A map that the attempt has passed may have an entry of the same name, but then the run stays the same.
+            trials.parts(group).remove(position);
+            return Some(trials.node(group).state.id);
+        }
+    }
+    None
+}
+
+/// Marks the lower fields that the chosen variants ignore.
+pub(super) fn mark_unused(trials: &mut Trials<'_>) {
+    for id in layered_groups(trials) {
+        let group = trials.find(id).expect("nothing is removed here");
+        let rank = trials.node(&group).rank;
+        let unused = unused(trials, &group, |field| is_below(field, rank));
+        for field in trials.parts(&group) {
+            field.state.is_unused = unused.contains(&field.state.id);
+        }
+    }
+}
+
+/// A flattened enum takes the first field that is named like one of its variants.
+fn choose_flattened(trials: &mut Trials<'_>, group: &Path, lost: &[Id]) {
+    let saved = trials.parts(group).clone();
+    trials.parts(group).sort_by_key(|field| Reverse(field.rank));
+    if !lost.iter().any(|id| trials.is_used(*id)) {
+        *trials.parts(group) = saved;
+    }
+}
+
+/// An untagged enum takes the first variant that has all that it needs.
+fn choose_untagged(trials: &mut Trials<'_>, group: &Path, mut lost: Vec<Id>) {
+    let members = trials.tentatively(group, |trials| members(trials, group));
+    let (_, displaced) = choose_variants(&members);
+    let mut removed = Vec::new();
+    for position in displaced.into_iter().rev() {
+        removed.push(trials.parts(group).remove(position));
+    }
+    lost.retain(|id| trials.is_used(*id));
+    let fits_no_variant = trials.run().fatal() == Some(&Complaint::Other);
+    if lost.is_empty() && fits_no_variant {
+        return;
+    }
+    // A flattened option looks like a variant, but excludes nothing. So only what is in the way stays out.
+    for field in removed {
+        trials.parts(group).push(field);
+        if !lost.iter().all(|id| trials.is_used(*id)) {
+            trials.parts(group).pop();
+        }
+    }
+}
+
+/// Which variants have each field. With all fields hidden, each variant complains once, of the first field that it has.
+fn members(trials: &mut Trials<'_>, group: &Path) -> Vec<Member> {
+    for field in trials.parts(group) {
+        field.state.is_hidden = true;
+    }
+    // A field whose placeholder ends the attempt lies beside the enum.
+    while let Some(&Complaint::Hidden(id)) = trials.run().fatal()
+        && let Some(field) = (trials.parts(group).iter_mut())
+            .find(|field| field.state.id == id && field.state.is_hidden)
+    {
+        field.state.is_hidden = false;
+    }
+    let mut members = Vec::new();
+    for _ in 0..trials.parts(group).len() {
+        let complaints = trials.run().complaints;
+        let first = &trials.parts(group)[0];
+        let own = Complaint::Hidden(first.state.id);
+        members.push(Member {
+            rank: first.rank,
+            variants: (0..complaints.len())
+                .filter(|&number| complaints[number] == own)
+                .collect(),
+        });
+        trials.parts(group).rotate_left(1);
+    }
+    members
+}
+
+/// The tag of a group, with its path. Unlike other fields, a tag is missed before anything is read.
+fn tag(trials: &mut Trials<'_>, group: &Path) -> Option<(Vec<usize>, Node)> {
+    let count = trials.node(group).content.parts().len();
+    (0..count).find_map(|position| {
+        let run = trials.run_without(group, position);
+        let field = &trials.parts(group)[position];
+        let is_missed =
+            matches!(run.fatal(), Some(Complaint::Missing(name)) if *name == field.name);
+        let is_tag = is_missed && field.content.scalar().is_some();
+        is_tag.then(|| ([group, &[position]].concat(), field.clone()))
+    })
+}
+
+/// The rank of a tag that has a content beside it. Unlike an internal tag, it can also be written as a group.
+fn adjacent_tag(trials: &mut Trials<'_>, group: &Path, run: &Run) -> Option<usize> {
+    let (path, tag) = tag(trials, group)?;
+    let Scalar::Text(variant) = tag.content.scalar()? else {
+        return None;
+    };
+    let mut as_group = Node::absent(&tag.name);
+    as_group.content = Content::Group(vec![Node::absent(&variant)]);
+    (trials.run_instead(&path, as_group) == *run).then_some(tag.rank)
+}
+
+fn unused(trials: &mut Trials<'_>, group: &Path, counts: impl Fn(&Node) -> bool) -> Vec<Id> {
+    let fields = trials.parts(group).iter();
+    let fields = fields.filter(|field| field.state.is_buffered && counts(field));
+    let mut ids: Vec<_> = fields.map(|field| field.state.id).collect();
+    ids.retain(|id| !trials.is_used(*id));
+    ids
+}
