@@ -191,6 +191,37 @@ impl fmt::Debug for Share {
     }
 }
 
+/// Begins the line above each printed share. The share itself is broken into lines after a dash.
+pub const PRINTED_HEADING: &str = "Holdfast recovery share ";
+
+/// Divides a file into the texts for [`RecoveryKey::of_texts`]. It has one share in any layout, one share per line, printed
+/// shares, or a recovery secret. Lines that begin with `#` are comments.
+pub fn entries(file: &[u8]) -> Vec<&str> {
+    // The parser rejects the empty text.
+    let as_text = |entry| str::from_utf8(entry).unwrap_or_default();
+    if Share::parse(as_text(file)).is_ok() {
+        return vec![as_text(file)];
+    }
+    let mut entries = Vec::new();
+    let mut entry = 0..0;
+    for line in file.split_inclusive(|byte| *byte == b'\n') {
+        let text = file[entry.clone()].trim_ascii();
+        let is_continued = text.starts_with(PREFIX.as_bytes()) && text.ends_with(b"-");
+        if !is_continued || Share::parse(as_text(line)).is_ok() {
+            entries.push(text);
+            entry.start = entry.end;
+        }
+        entry.end += line.len();
+    }
+    entries.push(file[entry].trim_ascii());
+    entries.retain(|entry| !entry.is_empty());
+    // A recovery secret may begin like a comment.
+    if entries.len() > 1 {
+        entries.retain(|it| !it.starts_with(b"#") && !it.starts_with(PRINTED_HEADING.as_bytes()));
+    }
+    entries.into_iter().map(as_text).collect()
+}
+
 /// The symbols after the prefix, in the groups in which they were typed.
 fn groups_after_prefix(text: &str) -> Result<Vec<Zeroizing<Vec<u8>>>, ShareTextError> {
     let mut prefix = PREFIX.chars().chain([FORMAT]);

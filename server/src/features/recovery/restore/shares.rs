@@ -7,7 +7,7 @@ use std::{
 
 use holdfast_kernel::dir::{DirError, KeyUnlock, NodeDir, NodeKeyFileError, node_key};
 use holdfast_os::guarded_fs;
-use holdfast_seal::{RecoveryError, RecoveryKey, SecretBytes, ShareTextError};
+use holdfast_seal::{RecoveryError, RecoveryKey, SecretBytes, ShareTextError, share};
 
 use super::Holder;
 
@@ -68,8 +68,13 @@ impl Holder {
             from: path.display().to_string(),
             source,
         })?;
+        Self::of_shares(text.expose(), warn)
+    }
+
+    /// From the content of a file of shares.
+    pub(crate) fn of_shares(file: &[u8], warn: impl Fn(String)) -> Result<Self, HolderError> {
         let mut typo = None;
-        let key = RecoveryKey::of_texts(&entries(text.expose()), |position, why| {
+        let key = RecoveryKey::of_texts(&share::entries(file), |position, why| {
             let number = position + 1;
             warn(format!("entry {number} of the file was left out: {why}"));
             if let RecoveryError::Text(source) = why {
@@ -111,27 +116,3 @@ impl Holder {
         Ok(Self::Member(dir.configuration().id, key))
     }
 }
-
-/// The shares or the recovery secret in a file.
-fn entries(text: &[u8]) -> Vec<&str> {
-    let is_printed = text.starts_with(PRINTED_HEADING);
-    let mut is_continued = false;
-    let ends_entry = |byte: &u8| {
-        if !byte.is_ascii_whitespace() {
-            is_continued = is_printed && *byte == b'-';
-        }
-        *byte == b'\n' && !is_continued
-    };
-    let mut entries = Vec::from_iter(text.split(ends_entry));
-    entries.retain(|entry| !entry.trim_ascii().is_empty());
-    // A recovery secret may begin like a comment.
-    if entries.len() > 1 {
-        entries.retain(|entry| !entry.starts_with(b"#") && !entry.starts_with(PRINTED_HEADING));
-    }
-    // The parser rejects the empty text.
-    let as_text = |entry| str::from_utf8(entry).unwrap_or_default();
-    entries.into_iter().map(as_text).collect()
-}
-
-/// `kvctl keyring init-recovery` prints this above each share, which it breaks into lines after a dash.
-const PRINTED_HEADING: &[u8] = b"Holdfast recovery share ";

@@ -1,6 +1,6 @@
 //! Shares of a recovery key: written, shown, printed and read.
 //!
-//! Invariant: no share is sent over the network, and every copy in memory is wiped.
+//! Invariant: these commands send no share over the network, and every copy in memory is wiped.
 
 use std::{
     fs,
@@ -8,7 +8,10 @@ use std::{
 };
 
 use holdfast_client::guarded_fs;
-use holdfast_seal::{RecoveryKey, SetId, Share, Split};
+use holdfast_seal::{
+    RecoveryKey, SetId, Share, Split,
+    share::{self, PRINTED_HEADING},
+};
 use zeroize::Zeroizing;
 
 use crate::{
@@ -93,10 +96,17 @@ pub(super) fn combine_files(
 ) -> Result<RecoveryKey, CommandError> {
     let files = paths.iter().map(|path| read_file(path));
     let files = files.collect::<Result<Vec<_>, _>>()?;
-    let texts = Vec::from_iter(files.iter().map(|file| file.text().unwrap_or_default()));
+    let mut texts = Vec::new();
+    let mut places = Vec::new();
+    for (file, path) in files.iter().zip(paths) {
+        for (text, number) in share::entries(file.expose()).into_iter().zip(1..) {
+            texts.push(text);
+            places.push(format!("{}: entry {number}", path.display()));
+        }
+    }
     let mut wrong = Vec::new();
     let key = RecoveryKey::of_texts(&texts, |position, why| {
-        wrong.push(format!("{} was left out: {why}", paths[position].display()));
+        wrong.push(format!("{} was left out: {why}", places[position]));
     });
     if key.is_err() && !wrong.is_empty() {
         return Err(CommandError::usage(not_verified(wrong.join("; "))));
@@ -132,7 +142,7 @@ fn heading(share: &Share) -> Zeroizing<String> {
     let split = share.split();
     let mut text = Zeroizing::new(String::with_capacity(HEADING_CAPACITY));
     text.push_str(&format!(
-        "Holdfast recovery share {} of {}, set {}; any {} shares recover the keyring",
+        "{PRINTED_HEADING}{} of {}, set {}; any {} shares recover the keyring",
         share.index(),
         split.shares(),
         share.set(),
@@ -213,6 +223,23 @@ mod tests {
         assert!(warning.starts_with(files[0].to_str().unwrap()), "{warning}");
         for group in groups {
             assert!(!failure.contains(&group) || group == "HFS1", "{failure}");
+        }
+    }
+
+    #[test]
+    fn printed_shares_are_read_with_and_without_their_headings() {
+        let folder = tempfile::tempdir().unwrap();
+        let files = [folder.path().join("shares.txt")];
+        let (key, shares) = create_set(3, 2);
+        let bare = |share| format!("# ---\n{}\n", *in_lines(share));
+        let printed = |share| format!("{}\n{}\n\n", *heading(share), *in_lines(share));
+        for text in [
+            String::from_iter(shares.iter().map(bare)),
+            String::from_iter(shares.iter().map(printed)).replace('\n', "\r\n"),
+        ] {
+            fs::write(&files[0], text).unwrap();
+            let again = combine_files(&files, |warning| panic!("{warning}"));
+            assert_eq!(again.unwrap().set(), key.set());
         }
     }
 
