@@ -40,7 +40,10 @@ pub(crate) async fn run(render: &Render) -> Result<ExitCode, CommandError> {
     let mut first_error = None;
     for set in &sets {
         match install_once(&agent, set).await {
-            Ok(()) => anstream::println!("{}: installed", set.name),
+            Ok(()) => {
+                anstream::println!("{}: installed", set.name);
+                warn_of_encryption_keys(&settings, set);
+            }
             Err(error) => {
                 // A problem with one set does not affect the others.
                 error.print();
@@ -49,6 +52,19 @@ pub(crate) async fn run(render: &Render) -> Result<ExitCode, CommandError> {
         }
     }
     Ok(first_error.map_or(ExitCode::SUCCESS, |error| error.exit_code()))
+}
+
+/// A single run does not report, so the cluster waits for its files neither with a renewal nor with a retirement.
+fn warn_of_encryption_keys(settings: &Settings, set: &SetSettings) {
+    let record = RecordFile::read_unlocked(&settings.state, &set.name);
+    let certificate = record.installed.and_then(|it| it.certificate);
+    if certificate.is_some_and(|it| !it.decrypts.is_empty()) {
+        anstream::eprintln!(
+            "warning: {}: these files cannot decrypt what is encrypted after the next renewal, which does not wait for them; \
+             use `kvagent run`",
+            set.name
+        );
+    }
 }
 
 fn select_sets(

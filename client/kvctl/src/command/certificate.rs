@@ -126,7 +126,7 @@ fn written(
     if written.is_next {
         session.output.info(match name.as_str() {
             SERVICE_CA => "clients get the new CA now, and it begins to sign later; `kvctl status` says when",
-            _ => "the present certificate stays in use for encryption until every service has the new private key; see `kvctl certificate status`",
+            _ => "this version waits: the present certificate stays in use for encryption until every service has the new private key; see `kvctl certificate status`",
         });
     }
     Ok(())

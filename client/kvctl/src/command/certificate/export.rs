@@ -80,22 +80,15 @@ impl Export {
                 .get(&self.name)
                 .await?
                 .ok_or_else(|| missing(&self.name))?;
+            self.warn_of_copy(session, &found);
             let pem = found.pem.ok_or_else(|| self.pending())?;
             return self.write(pem.as_bytes());
         }
         let found = certificates.reveal(&self.name, &self.reason).await?;
         let found = found.ok_or_else(|| missing(&self.name))?;
         let stored = certificates.get(&self.name).await.ok().flatten();
-        let is_encryption = |stored: &StoredCertificate| {
-            stored
-                .settings
-                .as_ref()
-                .is_ok_and(|it| it.purpose == CertificatePurpose::Encryption)
-        };
-        if stored.is_some_and(|stored| is_encryption(&stored) && !stored.previous.is_empty()) {
-            session
-                .output
-                .warn("this is only the version in use; kvagent installs the older ones, too");
+        if let Some(stored) = &stored {
+            self.warn_of_copy(session, stored);
         }
         if let Some(password) = password {
             let encryption = if self.legacy {
@@ -113,6 +106,26 @@ impl Export {
         all.append(&mut pem);
         all.extend_from_slice(key.expose());
         self.write(&all)
+    }
+
+    /// Neither a renewal nor a retirement of an encryption certificate waits for an exported copy.
+    fn warn_of_copy(&self, session: &Session, stored: &StoredCertificate) {
+        let purpose = stored.settings.as_ref().map(|it| it.purpose);
+        if !matches!(purpose, Ok(CertificatePurpose::Encryption)) {
+            return;
+        }
+        session.output.warn(if self.key || self.pkcs12 {
+            "this is only the version in use, so the copy decrypts neither older data nor data from after the next renewal; \
+             kvagent installs all versions"
+        } else {
+            "this copy does not follow renewals; replace it before you retire its version"
+        });
+        if stored.next.is_some() {
+            session.output.warn(format_args!(
+                "a newer version waits, and this is still the old one; see `kvctl certificate status {}`",
+                self.name
+            ));
+        }
     }
 
     fn write(&self, bytes: &[u8]) -> Result<(), CommandError> {

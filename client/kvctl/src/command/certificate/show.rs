@@ -82,7 +82,7 @@ impl Show {
             let when = if is_ca {
                 "trusted, and signs later"
             } else {
-                "in use once every service has its key"
+                "waits until every service has its key"
             };
             line("next", &format!("{} · {when}", version(next)))?;
         }
