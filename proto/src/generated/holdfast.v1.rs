@@ -7285,6 +7285,9 @@ pub struct CertificateImportRequest {
     /// the certificates are CAs to trust, without a key
     #[prost(bool, tag = "8")]
     pub trust: bool,
+    /// encrypt with this key even if it was retired
+    #[prost(bool, tag = "9")]
+    pub reuse_retired: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CertificateIssueRequest {
@@ -7345,6 +7348,9 @@ pub struct CertificateVersionRequest {
     pub revision: u64,
     #[prost(string, tag = "5")]
     pub note: ::prost::alloc::string::String,
+    /// for Rollback: encrypt with this key even if it was retired
+    #[prost(bool, tag = "6")]
+    pub reuse_retired: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CertificateResponse {
@@ -11065,7 +11071,7 @@ pub struct OfferKeyRequest {
     /// the key of the record of its loss, which identifies the version
     #[prost(bytes = "bytes", tag = "1")]
     pub record: ::prost::bytes::Bytes,
-    /// revision of the secret from which the client has it
+    /// revision of the secret from which the client has it; 0: it has only a mark
     #[prost(uint64, tag = "2")]
     pub written: u64,
     /// for a named key
@@ -11077,6 +11083,9 @@ pub struct OfferKeyRequest {
     /// only after KEY_FATE_WANTED; its key is empty
     #[prost(message, optional, tag = "5")]
     pub secret: ::core::option::Option<SecretValue>,
+    /// the client has encrypted with it while unconfirmed
+    #[prost(bool, tag = "6")]
+    pub is_marked: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct OfferKeyResponse {
@@ -11084,6 +11093,9 @@ pub struct OfferKeyResponse {
     pub header: ::core::option::Option<Header>,
     #[prost(enumeration = "KeyFate", tag = "2")]
     pub fate: i32,
+    /// it was returned or discarded, so the client removes its mark
+    #[prost(bool, tag = "3")]
+    pub is_decided: bool,
 }
 /// Report of one client instance about one subject: the configuration under a prefix, or a set of files that an
 /// agent creates from it. Never contains values.
@@ -12293,7 +12305,7 @@ pub struct BackupPart {
     pub data: ::prost::bytes::Bytes,
 }
 /// The first message has the options. The data of all messages is the file.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RestoreBackupRequest {
     #[prost(message, optional, tag = "1")]
     pub range: ::core::option::Option<KeyRange>,
@@ -12314,6 +12326,9 @@ pub struct RestoreBackupRequest {
     /// as in RollbackRequest
     #[prost(bool, tag = "8")]
     pub in_batches: bool,
+    /// bytes: a file of recovery shares, for a backup whose epoch the cluster lacks. Never stored
+    #[prost(message, optional, tag = "9")]
+    pub shares: ::core::option::Option<Value>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RestoreBackupResponse {
@@ -12333,6 +12348,9 @@ pub struct RestoreBackupResponse {
     pub objections: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(message, optional, tag = "7")]
     pub batches: ::core::option::Option<Batches>,
+    /// such as destroyed secrets that return
+    #[prost(string, repeated, tag = "8")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RestoredKey {

@@ -1,7 +1,7 @@
 //! The recovery key: opens every epoch of a cluster of which only a backup is left.
 //!
-//! The whole key exists only while its shares are created or combined, on an operator's machine, or while a program
-//! with a recovery secret starts. The cluster has the public key, and wraps every epoch key for it.
+//! The whole key exists only while its shares are created or combined, on an operator's machine, while a node restores
+//! a backup with them, or while a program with a recovery secret starts. The cluster has the public key, and wraps every epoch key for it.
 //!
 //! A key is split only once, when it is generated, because the shares of an earlier split would remain valid. New
 //! holders need a new key ([`RecoveryKey::split_new`]) and a new epoch.

@@ -6,14 +6,16 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use holdfast_client::{
-    FleetEntry,
+    Client, FleetEntry, Revision,
     transit::{KeyVersions, TransitClient, TransitName},
 };
 use holdfast_model::transit::{DECRYPTED_ITEM, parse_version};
 use serde_json::{Value as Json, json};
 
 use self::data::Data;
-use crate::{convert::time, error::CommandError, prompt, session::Session};
+use crate::{
+    command::cluster::backup::undo, convert::time, error::CommandError, prompt, session::Session,
+};
 
 /// Manage named keys, and encrypt data that every node can decrypt
 #[derive(Debug, clap::Args)]
@@ -53,9 +55,9 @@ enum Action {
     Encrypt(Data),
     /// Decrypt the ciphertext on standard input
     Decrypt(Data),
-    /// Encrypt each line of standard input, a ciphertext, again with the active version
+    /// Encrypt each line of standard input, a ciphertext, again with the active version. Refuses while a newer one waits
     Rewrap(Data),
-    /// Destroy an older version. What it has encrypted can never be decrypted again
+    /// Destroy an older version. What it has encrypted can then no longer be decrypted
     Retire {
         #[command(flatten)]
         change: Change,
@@ -88,11 +90,12 @@ struct Retired(Option<u32>);
 
 impl Transit {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
-        let transit = session.connect().await?.transit();
+        let client = session.connect().await?;
+        let transit = client.transit();
+        let shows_versions = matches!(self.action, Action::Show { .. });
         let name = match self.action {
             Action::List => return list(session, &transit).await,
-            Action::Show { name } if session.is_json() => name,
-            Action::Show { name } => return table(session, &[transit.get(&name).await?]),
+            Action::Show { name } => name,
             Action::Encrypt(data) => return data.encrypt(session, &transit).await,
             Action::Decrypt(data) => return data.decrypt(&transit).await,
             Action::Rewrap(data) => return data.rewrap(session, &transit).await,
@@ -104,16 +107,21 @@ impl Transit {
                 }
                 change.name
             }
-            Action::Rotate { change, now } => rotate(session, &transit, change, now).await?,
+            Action::Rotate { change, now } => rotate(&transit, change, now).await?,
             Action::Retire {
                 change,
                 version,
                 yes,
-            } => return retire(session, &transit, change, version, yes).await,
+            } => return retire(session, &client, change, version, yes).await,
         };
         let key = transit.get(&name).await?;
+        if let Some(wait) = waiting(&transit, &key).await {
+            session.output.warn(wait);
+        }
         if session.is_json() {
             session.output.json(&json(&key))
+        } else if shows_versions {
+            table(session, &[key])
         } else {
             session
                 .output
@@ -155,7 +163,6 @@ fn table(session: &Session, keys: &[KeyVersions]) -> Result<(), CommandError> {
 }
 
 async fn rotate(
-    session: &Session,
     transit: &TransitClient,
     change: Change,
     now: bool,
@@ -168,29 +175,36 @@ async fn rotate(
         transit.activate(&name, &note).await?;
     }
     let deadline = tokio::time::Instant::now() + ACTIVATION_TIMEOUT;
-    while let Some((version, written, _)) = transit.get(&name).await?.pending() {
-        if tokio::time::Instant::now() > deadline {
-            session.output.warn(format_args!(
-                "version {version} waits for {}; start them, remove them with `kvctl fleet forget {} --identity IDENTITY`, or run \
-                 `kvctl transit rotate {name} --now`",
-                behind(&transit.holders(&name).await?, written).unwrap_or_else(|| "the leader".to_owned()),
-                name.prefix()
-            ));
-            break;
-        }
+    while transit.get(&name).await?.pending().is_some() && tokio::time::Instant::now() < deadline {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(name)
 }
 
+/// Says for whom a version waits, and how to end the wait.
+async fn waiting(transit: &TransitClient, key: &KeyVersions) -> Option<String> {
+    let (version, written, _) = key.pending()?;
+    let name = &key.name;
+    let holders = transit.holders(name).await.unwrap_or_default();
+    Some(match behind(&holders, written) {
+        Some(late) => format!(
+            "version {version} waits for {late}; start them, remove them with `kvctl fleet forget {} --identity IDENTITY`, or \
+             run `kvctl transit rotate {name} --now`",
+            name.prefix()
+        ),
+        None => format!("version {version} waits for the leader to activate it"),
+    })
+}
+
 async fn retire(
     session: &Session,
-    transit: &TransitClient,
+    client: &Client,
     change: Change,
     retired: Retired,
     yes: bool,
 ) -> Result<(), CommandError> {
     let (Change { name, note }, Retired(version)) = (change, retired);
+    let transit = client.transit();
     let (key, holders) = (transit.get(&name).await?, transit.holders(&name).await?);
     let is_older = version.is_some_and(|version| version < key.active);
     if let Some(late) = behind(&holders, key.activated).filter(|_| is_older) {
@@ -220,9 +234,10 @@ async fn retire(
         || format!("the key {name}"),
         |version| format!("version {version} of {name}"),
     );
+    let backup = announce_backup(session, client, &key, version).await;
     prompt::confirm_unless(
         yes,
-        &format!("Destroy {what}? What it has encrypted can never be decrypted again."),
+        &format!("Destroy {what}? What it has encrypted can then no longer be decrypted."),
     )?;
     match version {
         Some(version) => transit.retire(&name, version, &note).await?,
@@ -231,12 +246,30 @@ async fn retire(
     if session.is_json() {
         session
             .output
-            .json(&json!({ "name": name.as_str(), "retired": version }))
+            .json(&json!({ "name": name.as_str(), "retired": version, "backup": backup }))
     } else {
         session.output.line(format_args!(
             "{what} is destroyed; older backups still contain it"
         ))
     }
+}
+
+/// Names a backup that has a version, or all of them.
+async fn announce_backup(
+    session: &Session,
+    client: &Client,
+    key: &KeyVersions,
+    version: Option<u32>,
+) -> Option<String> {
+    let (prefix, (written, _)) = match version {
+        Some(version) => (
+            key.name.version_key(version).to_string(),
+            key.versions.get(&version)?,
+        ),
+        None => (key.name.prefix(), key.versions.values().max()?),
+    };
+    let has_version = |revision: Revision| std::future::ready(revision.get() >= *written);
+    undo::announce(session, client, &prefix, has_version).await
 }
 
 /// The holders that have not reported this revision.

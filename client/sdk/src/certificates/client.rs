@@ -32,6 +32,7 @@ use crate::{
 #[derive(Clone, Debug)]
 pub struct CertificatesClient {
     pub(super) client: Client,
+    pub(super) reuses_retired: bool,
 }
 
 /// A certificate as it is stored, without its private key.
@@ -85,11 +86,20 @@ impl Client {
     pub fn certificates(&self) -> CertificatesClient {
         CertificatesClient {
             client: self.clone(),
+            reuses_retired: false,
         }
     }
 }
 
 impl CertificatesClient {
+    /// Lets imports and rollbacks encrypt again with a private key that was retired or destroyed, and may have leaked. By
+    /// default, they fail with [`Reason::Destroyed`].
+    #[must_use]
+    pub fn danger_reuse_retired_keys(mut self, is_allowed: bool) -> Self {
+        self.reuses_retired = is_allowed;
+        self
+    }
+
     /// Stores a certificate with its private key. Without a purpose it keeps the present one.
     pub async fn import(
         &self,
@@ -161,6 +171,7 @@ impl CertificatesClient {
     ) -> Result<CertificateWritten, WriteError> {
         let write = self.client.begin_write();
         request.request = Some(write.id().into());
+        request.reuse_retired = self.reuses_retired;
         let call = self.client.write_call();
         self.write(call, request, async |attempt, request| {
             attempt.certificates().import(request).await

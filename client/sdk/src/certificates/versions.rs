@@ -26,7 +26,8 @@ impl CertificatesClient {
         note: &str,
     ) -> Result<CertificateWritten, WriteError> {
         let write = self.client.begin_write();
-        let request = version_request(name, to, note, write.id().into());
+        let mut request = version_request(name, to, note, write.id().into());
+        request.reuse_retired = self.reuses_retired;
         let call = self.client.write_call();
         self.write(call, request, async |attempt, request| {
             attempt.certificates().rollback(request).await
@@ -197,5 +198,6 @@ fn version_request(
         fingerprint,
         revision,
         note: note.to_owned(),
+        reuse_retired: false,
     }
 }

@@ -128,6 +128,23 @@ impl Client {
         })
     }
 
+    /// Whether the history of a secret has a destroyed version.
+    #[doc(hidden)]
+    pub async fn has_destroyed_version(&self, key: &Key) -> Result<bool, ReadError> {
+        let request = v1::HistoryRequest {
+            key: key.to_bytes(),
+            values: true,
+            ..v1::HistoryRequest::default()
+        };
+        let response = self
+            .call(self.read_call(), |attempt| {
+                let request = attempt.request(request.clone());
+                async move { attempt.kv().history(request).await }
+            })
+            .await?;
+        Ok(response.message.versions.iter().any(|it| it.withdrawn))
+    }
+
     /// Compares a range at two revisions; `to: None`: the latest.
     pub async fn diff(
         &self,

@@ -213,7 +213,13 @@ impl Certificates for CertificatesService {
             if let Some(key_uri) = &key_uri {
                 return planner.import_external(&name, purpose, &request.certificate, key_uri);
             }
-            planner.import(&name, purpose, &request.certificate, key.as_ref())
+            planner.import(
+                &name,
+                purpose,
+                &request.certificate,
+                key.as_ref(),
+                request.reuse_retired,
+            )
         })
         .await
     }
@@ -236,10 +242,11 @@ impl Certificates for CertificatesService {
         &self,
         request: Request<v1::CertificateVersionRequest>,
     ) -> Result<Response<v1::CertificateResponse>, Status> {
+        let reuses_retired = request.get_ref().reuse_retired;
         let (write, selection) = Write::of_version(request)?;
         let name = write.name.clone();
         self.write(write, move |planner| {
-            planner.roll_back(&name, selection.as_ref())
+            planner.roll_back(&name, selection.as_ref(), reuses_retired)
         })
         .await
     }

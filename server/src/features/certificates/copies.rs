@@ -73,14 +73,8 @@ fn of_certificate(
     if older.is_empty() || (current.is_empty() && is_destroyed(history, name, destroyed)) {
         return Ok(older);
     }
-    let mut gone = BTreeSet::new();
-    for id in destroyed
-        .iter()
-        .filter(|id| id.key != name.key(Part::RequestKey))
-    {
-        let chain = history.chain(&stored::beside(&id.key, "certificate"), id.revision)?;
-        gone.extend(chain.map(|chain| chain.info().public_key.clone()));
-    }
+    let versions = history.destroyed(name)?.into_iter();
+    let mut gone = BTreeSet::from_iter(versions.map(|version| version.public_key));
     for id in &current {
         if let Some(key) = history.private_key(&id.key, id.revision)? {
             gone.remove(key.public_key());

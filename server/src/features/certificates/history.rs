@@ -6,7 +6,11 @@ use holdfast_kernel::{
     keyring::{Keys, envelopes},
     status::no_past,
 };
-use holdfast_pki::{CertificateChain, PrivateKey};
+use holdfast_model::{
+    certificate::{self, CertificateName, CertificatePart as Part},
+    key_life::revival,
+};
+use holdfast_pki::{CertificateChain, CertificateInfo, PrivateKey};
 use holdfast_proto::{Key, Revision, Value};
 use tonic::Status;
 
@@ -41,6 +45,36 @@ impl History<'_> {
     ) -> Result<Option<CertificateChain>, Status> {
         let pem = self.text(key, revision)?;
         Ok(pem.and_then(|pem| CertificateChain::first_in(pem.as_bytes()).ok()))
+    }
+
+    /// The versions of a certificate whose private key was destroyed at one of its places.
+    pub(crate) fn destroyed(&self, name: &CertificateName) -> Result<Vec<CertificateInfo>, Status> {
+        let mut versions = Vec::new();
+        for id in self.state.destroyed_secrets_in(&name.range()) {
+            if certificate::is_private_key(&id.key) && id.key != name.key(Part::RequestKey) {
+                let chain = self.chain(&stored::beside(&id.key, "certificate"), id.revision)?;
+                versions.extend(chain.map(|chain| chain.info().clone()));
+            }
+        }
+        Ok(versions)
+    }
+
+    /// The fingerprint of the retired version whose private key `candidate` would bring back.
+    pub(crate) fn revived(
+        &self,
+        name: &CertificateName,
+        candidate: &CertificateInfo,
+    ) -> Result<Option<String>, Status> {
+        let mut retired = self.destroyed(name)?;
+        let mut kept = Vec::new();
+        for (place, chain) in stored::keyed_versions(self.state, name) {
+            // Someone has insisted on it already.
+            if place != name.previous(&chain.info().fingerprint, Part::Certificate) {
+                retired.retain(|version| version != chain.info());
+            }
+            kept.push(chain.info().clone());
+        }
+        Ok(revival::revived(candidate, &retired, &kept).map(|it| it.fingerprint.clone()))
     }
 
     /// The text that this revision wrote to a key.

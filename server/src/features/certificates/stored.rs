@@ -49,6 +49,16 @@ pub(crate) fn versions(state: &State, name: &CertificateName) -> Vec<(Key, Certi
         .collect()
 }
 
+/// Those of the [`versions`] that have a private key.
+pub(crate) fn keyed_versions(
+    state: &State,
+    name: &CertificateName,
+) -> Vec<(Key, CertificateChain)> {
+    let mut versions = versions(state, name);
+    versions.retain(|(place, _)| revision(state, &beside(place, "key")) > 0);
+    versions
+}
+
 /// The key of another part of the same version.
 pub(crate) fn beside(key: &Key, part: &str) -> Key {
     let text = key.to_string();

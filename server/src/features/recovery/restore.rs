@@ -5,7 +5,7 @@
 //! [recovery](crate::recover) instead.
 
 mod identity;
-mod keyring;
+pub(crate) mod keyring;
 mod shares;
 
 use std::{path::PathBuf, time::SystemTime};

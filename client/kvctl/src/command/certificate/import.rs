@@ -47,6 +47,10 @@ pub(crate) struct Import {
     #[arg(long, conflicts_with_all = ["key_uri", "purpose"])]
     trust: bool,
 
+    /// Encrypt with this private key even if it was retired or destroyed
+    #[arg(long)]
+    force: bool,
+
     /// Note that is stored in the certificate's history, not encrypted
     #[arg(
         long,
@@ -78,7 +82,7 @@ impl Import {
             ));
         }
         let client = session.connect().await?;
-        let certificates = client.certificates();
+        let certificates = client.certificates().danger_reuse_retired_keys(self.force);
         let result = if self.trust {
             certificates
                 .import_trusted(&self.name, &file.certificates, &self.note)

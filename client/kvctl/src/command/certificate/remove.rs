@@ -1,14 +1,20 @@
 //! `certificate cancel`, `retire` and `destroy`: private keys that are no longer needed.
 
 use holdfast_client::{
-    Client,
-    certificates::{CertificateChain, CertificateInfo, CertificateName, StoredCertificate},
+    Client, Entry, HistoryOptions, Revision, Value,
+    certificates::{
+        CertificateChain, CertificateInfo, CertificateName, CertificatePart::Certificate,
+        StoredCertificate,
+    },
 };
 use holdfast_model::certificate::ENCRYPTS_ITEM;
 use serde_json::json;
 
 use super::{missing, parse_fingerprint, parse_name};
-use crate::{convert::text::hex, error::CommandError, prompt, session::Session};
+use crate::{
+    command::cluster::backup::undo, convert::text::hex, error::CommandError, prompt,
+    session::Session,
+};
 
 /// Discard a pending signing request and its private key; its answer can then not be imported
 #[derive(Debug, clap::Args)]
@@ -135,8 +141,11 @@ impl Retire {
                 "version {other} has the same private key, which stays until that is retired too"
             ));
         }
+        let prefix = format!("{}previous/{id}/", self.name.prefix());
+        let has_version = |revision| was_stored(&client, &self.name, retired, revision);
+        let backup = undo::announce(session, &client, &prefix, has_version).await;
         let question = format!(
-            "Data that was encrypted for version {id} of {} can then never be decrypted again. Destroy its key?",
+            "Data that was encrypted for version {id} of {} can then no longer be decrypted. Destroy its key?",
             self.name
         );
         prompt::confirm_unless(self.yes, &question)?;
@@ -147,6 +156,7 @@ impl Retire {
             return session.output.json(&json!({
                 "name": self.name.as_str(),
                 "sha256": id,
+                "backup": backup,
                 "uses": uses.collect::<Vec<_>>(),
             }));
         }
@@ -160,6 +170,39 @@ impl Retire {
         });
         Ok(())
     }
+}
+
+/// Whether the cluster is known to have had a version at a revision.
+async fn was_stored(
+    client: &Client,
+    name: &CertificateName,
+    version: &CertificateInfo,
+    revision: Revision,
+) -> bool {
+    let is_version = |entry: &Entry| {
+        let pem = entry
+            .value
+            .as_ref()
+            .and_then(Value::as_str)
+            .unwrap_or_default();
+        CertificateChain::first_in(pem.as_bytes()).is_ok_and(|chain| chain.info() == version)
+    };
+    for place in [
+        name.previous(&version.fingerprint, Certificate),
+        name.key(Certificate),
+        name.next(Certificate),
+    ] {
+        let options = HistoryOptions {
+            limit: 1,
+            before: Some(Revision::after(Some(revision))),
+            values: true,
+        };
+        let then = client.history(place, options).await;
+        if then.is_ok_and(|then| then.versions.iter().any(|it| is_version(&it.entry))) {
+            return true;
+        }
+    }
+    false
 }
 
 /// The fingerprint of another version with the private key of `retired`.

@@ -25,6 +25,10 @@ pub(crate) struct Rollback {
     #[arg(long, value_name = "REVISION", conflicts_with = "fingerprint")]
     to: Option<std::num::NonZeroU64>,
 
+    /// Encrypt with this private key even if it was retired or destroyed
+    #[arg(long)]
+    force: bool,
+
     /// Note that is stored in the history
     #[arg(
         long,
@@ -75,6 +79,7 @@ impl Rollback {
             session,
             &self.name,
             &certificates
+                .danger_reuse_retired_keys(self.force)
                 .rollback(&self.name, version, &self.note)
                 .await?,
         )

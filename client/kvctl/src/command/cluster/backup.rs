@@ -5,6 +5,7 @@ mod destination;
 mod fetch;
 mod list;
 mod restore;
+pub(crate) mod undo;
 mod verify;
 
 use clap::Subcommand;

@@ -136,6 +136,7 @@ impl Import {
             .spare(&client, &prefix, &mut content.document, output)
             .await?;
         secrets.warn_if_types_are_lost(&client, output).await;
+        secrets.warn_of_destroyed(&client, output).await;
         let to_note = origin::key_to_note(&origins, &prefix, &content, &note);
         let origin = origin::change(&client, &prefix, &content).await?;
         let mut plan = formats::compare(&client, &prefix, content.document, self.sync).await?;

@@ -70,6 +70,11 @@ impl Data {
         session: &Session,
         transit: &TransitClient,
     ) -> Result<(), CommandError> {
+        if let Some(wait) = super::waiting(transit, &transit.get(&self.name).await?).await {
+            return Err(CommandError::failed(format!(
+                "nothing was rewrapped, because the old version still encrypts: {wait}"
+            )));
+        }
         let key = self.open(transit).await?;
         for number in 1_u64.. {
             let mut line = Vec::new();

@@ -3,10 +3,10 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
-use holdfast_proto::{Key, KeyRange, Revision, Timestamp, v1};
+use holdfast_proto::{Key, KeyRange, Revision, Timestamp, Value, v1};
 
 use super::BackupClient;
-use crate::{WriteError, kv::Batches};
+use crate::{Secret, WriteError, kv::Batches};
 
 /// Options of [`BackupClient::restore`].
 #[derive(Clone, Debug, Default)]
@@ -22,6 +22,9 @@ pub struct RestoreOptions {
     pub replace_secrets: bool,
     /// More than 512 keys or 4 MiB take several revisions; check [`Batches::stopped`]. By default, they are refused.
     pub in_batches: bool,
+    /// The content of a file of recovery shares, for a backup whose epoch the cluster lacks. The node receives the shares,
+    /// and does not store them.
+    pub shares: Option<Secret>,
 }
 
 /// What [`BackupClient::restore`] has changed, or would change.
@@ -36,6 +39,8 @@ pub struct RestoredKeys {
     pub keys: Vec<RestoredKey>,
     /// After a dry run, why the write would be refused, for instance by a schema.
     pub objections: Vec<String>,
+    /// Names each destroyed secret and retired version that returns.
+    pub warnings: Vec<String>,
     /// The revision of the backup.
     pub backup_revision: u64,
     /// The time of its state.
@@ -62,6 +67,8 @@ impl BackupClient {
     /// Secrets are included and never leave the node. Needs `admin:backup` and the
     /// right to write the range. After [`WriteError::Unknown`], repeat the call.
     ///
+    /// Named keys and encryption certificates keep their newer versions. Missing versions return beside those, only to decrypt.
+    ///
     /// ```no_run
     /// use holdfast_client::{Client, KeyRange, RestoreOptions};
     ///
@@ -86,6 +93,9 @@ impl BackupClient {
             ignore_schemas: self.client.ignores_schemas,
             replace_secrets: options.replace_secrets,
             in_batches: options.in_batches,
+            shares: options
+                .shares
+                .map(|file| Value::Bytes(file.into_bytes()).into()),
             data: Bytes::new(),
         };
         let parts = file
@@ -120,6 +130,7 @@ impl BackupClient {
             ),
             keys: keys.collect(),
             objections: response.objections,
+            warnings: response.warnings,
             backup_revision: response.backup_revision,
             backup_at: Timestamp::from_millis(response.backup_at_ms),
         })

@@ -1,12 +1,14 @@
 //! `Backup.Restore`: writes the keys that a backup has in a range, like a rollback.
 //!
 //! Secrets are encrypted again for their new version and never returned. Keys of leases are left out, and so are
-//! records, unless the range names them.
+//! records, unless the range names them. Encryption keys only get back their missing [versions].
+
+mod versions;
 
 use std::{path::Path, sync::Arc, time::Instant};
 
 use bytes::Bytes;
-use holdfast_core::{Entry, State, VersionId};
+use holdfast_core::{Entry, EpochInfo, State, VersionId};
 use holdfast_kernel::{
     access::{Caller, Permit},
     admission::{records, review::rehearse_all},
@@ -19,14 +21,15 @@ use holdfast_kernel::{
     keyring::envelopes,
     status::{Reason, invalid},
 };
-use holdfast_proto::{Key, KeyRange, Value, limits, v1};
+use holdfast_proto::{Key, KeyRange, Value, ValueKind, limits, v1};
 use holdfast_seal::{Keyring, SecretBytes, stream::Unlock};
 use tokio::io::AsyncWriteExt as _;
 use tonic::{Status, Streaming};
 
 use super::failed;
-use crate::features::backup::{
-    self, BackupError, BackupReader, Lock, Trust, backups::blocking, verify,
+use crate::features::{
+    backup::{self, BackupError, BackupReader, Lock, Trust, backups::blocking, verify},
+    recovery::restore::{Holder, HolderError, keyring},
 };
 
 pub(super) async fn restore(
@@ -50,10 +53,12 @@ pub(super) async fn restore(
         .allowed("admin:backup");
     context.audit.record(entry).await?;
 
-    let reading = tokio::time::timeout_at(until.into(), receive(context, request.data, parts));
-    let backup = reading.await.map_err(|_| deadline::too_late())??;
+    let holder = request.shares.map(holder_of).transpose()?;
+    let reading =
+        tokio::time::timeout_at(until.into(), receive(context, request.data, parts, holder));
+    let (backup, keyring) = reading.await.map_err(|_| deadline::too_late())??;
     let (backup_revision, backup_at_ms) = (backup.revision(), backup.clock().as_millis());
-    if backup.range(&range).next().is_none() {
+    if backup.range(&range).next().is_none() && versions::selected(&backup, &range).is_empty() {
         return Err(Reason::KeyMissing.status(format!(
             "the backup of revision {backup_revision} has no key with this prefix; nothing was changed; check the prefix (a \
              single key needs 'KEY*'), or use another backup"
@@ -74,22 +79,24 @@ pub(super) async fn restore(
     let planner = Planner {
         context: context.clone(),
         backup,
+        keyring,
         range,
         sync: request.sync,
         replaces_secrets: request.replace_secrets,
     };
     let unwritten = write.clone();
     let plan = move |state: &State| {
-        let (plan, keys) = planner.plan(state)?;
+        let Draft { plan, warnings } = planner.plan(state)?;
+        let keys = describe(state, &plan);
         if !request.dry_run {
-            return Ok((plan, (keys, Vec::new())));
+            return Ok((plan, (keys, warnings, Vec::new())));
         }
         let batches = unwritten.batches(plan, state.revision())?;
         let refusal = rehearse_all(&planner.context, state.clone(), &batches).err();
         let objection = refusal.map(|failure| Status::from(failure).message().to_owned());
-        Ok((Plan::new(), (keys, Vec::from_iter(objection))))
+        Ok((Plan::new(), (keys, warnings, Vec::from_iter(objection))))
     };
-    let (written, (keys, objections)) = write.run(context, until, plan).await?;
+    let (written, (keys, warnings, objections)) = write.run(context, until, plan).await?;
     Ok(v1::RestoreBackupResponse {
         header: written.header(context),
         batches: Some(written.batches),
@@ -98,6 +105,17 @@ pub(super) async fn restore(
         backup_revision,
         backup_at_ms,
         objections,
+        warnings,
+    })
+}
+
+fn holder_of(shares: v1::Value) -> Result<Holder, Status> {
+    let Ok(Value::Bytes(file)) = Value::try_from(shares) else {
+        return Err(invalid("the recovery shares must be sent as bytes"));
+    };
+    Holder::of_shares(&file, drop).map_err(|error| match error {
+        HolderError::Shares(why) => invalid(format!("{why}; nothing was changed")),
+        error => invalid(format!("{error}; nothing was changed")),
     })
 }
 
@@ -106,7 +124,8 @@ async fn receive(
     context: &Arc<NodeContext>,
     first: Bytes,
     mut parts: Streaming<v1::RestoreBackupRequest>,
-) -> Result<State, Status> {
+    holder: Option<Holder>,
+) -> Result<(State, Option<Keyring>), Status> {
     let _exclusive = backup::of(context).exclusive().await;
     let (folder, now_ms) = (
         backup::of(context).folder().clone(),
@@ -129,11 +148,20 @@ async fn receive(
     }
     file.flush().await.map_err(unwritten)?;
     let context = context.clone();
-    holdfast_kernel::api::history::on_blocking_thread(move || read(&context, &path)).await
+    holdfast_kernel::api::history::on_blocking_thread(move || {
+        read(&context, &path, holder.as_ref())
+    })
+    .await
 }
 
+/// Returns the state, and its keyring if the shares have opened it.
+///
 /// Who has signed it does not matter: the caller may write these keys anyway.
-fn read(context: &NodeContext, path: &Path) -> Result<State, Status> {
+fn read(
+    context: &NodeContext,
+    path: &Path,
+    holder: Option<&Holder>,
+) -> Result<(State, Option<Keyring>), Status> {
     let state = context.replica.store().view();
     let lineage = |state: &State| state.cluster().map(|cluster| cluster.lineage.clone());
     let foreign = || invalid("this is a backup of another cluster; nothing was changed");
@@ -154,59 +182,65 @@ fn read(context: &NodeContext, path: &Path) -> Result<State, Status> {
         .keys
         .node()
         .map(|key| Unlock::Member(context.id.0, key));
-    // Earlier releases encrypted only for the members of that time.
-    let backup = open(keyring.as_deref().map(Unlock::Keyring)).or_else(|_| open(own));
-    let backup = match backup {
-        Err(BackupError::OtherKey { .. }) => Err(invalid(
-            "no key of this node opens the backup, as can be with one of an earlier release or of a history that a recovery has dropped; \
-             nothing was changed; restore \
-             it as a new cluster with `kvd restore`, make a backup there, and use that",
-        )),
-        backup => backup.map_err(failed),
+    let backup = match holder {
+        Some(holder) => open(Some(holder.unlock())),
+        // Earlier releases encrypted only for the members of that time.
+        None => open(keyring.as_deref().map(Unlock::Keyring)).or_else(|_| open(own)),
     };
-    let backup = backup?.state;
-    if lineage(&backup) == lineage(&state) {
-        Ok(backup)
-    } else {
-        Err(foreign())
+    let backup = match backup {
+        Err(BackupError::OtherKey { .. }) => return Err(needs_shares()),
+        backup => backup.map_err(failed)?.state,
+    };
+    if lineage(&backup) != lineage(&state) {
+        return Err(foreign());
     }
+    let saved_keyring = match holder {
+        Some(_) => keyring::open(&backup, holder).map_err(invalid)?,
+        None => None,
+    };
+    Ok((backup, saved_keyring))
+}
+
+/// What a restore writes, and what its caller must know.
+#[derive(Default)]
+struct Draft {
+    plan: Plan,
+    warnings: Vec<String>,
 }
 
 struct Planner {
     context: Arc<NodeContext>,
     backup: State,
+    /// That of the backup, if the caller has given recovery shares.
+    keyring: Option<Keyring>,
     range: KeyRange,
     sync: bool,
     replaces_secrets: bool,
 }
 
 impl Planner {
-    fn plan(&self, state: &State) -> Result<(Plan, Vec<v1::RestoredKey>), Status> {
+    fn plan(&self, state: &State) -> Result<Draft, Status> {
+        let mut draft = Draft::default();
+        let settled = versions::plan(self, state, &mut draft)?;
         let is_included = |(key, entry): &(&Key, &Arc<Entry>)| {
             let is_left_out = |state| records::is_left_out(state, &self.range, key);
-            entry.meta.lease.is_none() && !is_left_out(&self.backup) && !is_left_out(state)
+            let is_settled = settled.iter().any(|range| range.contains(key.as_bytes()));
+            let is_spared = is_settled || is_left_out(&self.backup) || is_left_out(state);
+            entry.meta.lease.is_none() && !is_spared
         };
-        let mut plan = Plan::new();
         for (key, entry) in self.backup.range(&self.range).filter(is_included) {
             if let Some(put) = self.put(state, key, entry)? {
-                plan.insert(key.clone(), Some(put));
+                if put.seal.is_some() && was_destroyed(state, key, entry) {
+                    draft.warnings.push(format!("the secret {key} was destroyed, and this restore brings it back; if it has leaked, destroy it again"));
+                }
+                draft.plan.insert(key.clone(), Some(put));
             }
         }
         let added = state.range(&self.range).filter(is_included);
         let added = added.filter(|(key, _)| self.sync && self.backup.get(key.as_bytes()).is_none());
         let added = added.filter(|(key, _)| !records::is_deposited(state, &self.range, key));
-        plan.extend(added.map(|(key, _)| (key.clone(), None)));
-        let keys = plan.iter().map(|(key, put)| v1::RestoredKey {
-            key: key.to_bytes(),
-            existed: state.get(key.as_bytes()).is_some(),
-            deleted: put.is_none(),
-            secret: put
-                .as_ref()
-                .map_or_else(|| is_secret(state, key), |put| put.seal.is_some()),
-        });
-        let mut keys: Vec<_> = keys.collect();
-        keys.sort_by_key(|key| key.deleted);
-        Ok((plan, keys))
+        draft.plan.extend(added.map(|(key, _)| (key.clone(), None)));
+        Ok(draft)
     }
 
     /// `None` if the key has that value, or if the backup has only a destroyed secret.
@@ -223,7 +257,7 @@ impl Planner {
             return Ok(differs.then(|| plain_put(key, then.value.clone())));
         }
         let keyring = self.context.keys.opened(state)?;
-        let wanted = match secret(&keyring, &self.backup, key)? {
+        let wanted = match self.saved_secret(state, key)? {
             Some(wanted) => wanted,
             None if was_plain => as_secret(state, &then.value),
             None => return Ok(None),
@@ -237,6 +271,54 @@ impl Planner {
         }
         envelopes::seal(&self.context.keys, state, key, &wanted).map(Some)
     }
+
+    fn saved_secret(&self, state: &State, key: &Key) -> Result<Option<SecretBytes>, Status> {
+        if let Some(keyring) = &self.keyring {
+            return secret(keyring, &self.backup, key);
+        }
+        // A node's own key also opens the file of a history that it has lost, but not the secrets of its later epochs.
+        secret(&*self.context.keys.opened(state)?, &self.backup, key).map_err(|status| {
+            let is_known =
+                |saved: &Arc<EpochInfo>| state.epochs().any(|it| it.check == saved.check);
+            if self.backup.epochs().all(is_known) {
+                status
+            } else {
+                needs_shares()
+            }
+        })
+    }
+}
+
+fn describe(state: &State, plan: &Plan) -> Vec<v1::RestoredKey> {
+    let keys = plan.iter().map(|(key, put)| v1::RestoredKey {
+        key: key.to_bytes(),
+        existed: state.get(key.as_bytes()).is_some(),
+        deleted: put.is_none(),
+        secret: put
+            .as_ref()
+            .map_or_else(|| is_secret(state, key), |put| put.seal.is_some()),
+    });
+    let mut keys: Vec<_> = keys.collect();
+    keys.sort_by_key(|key| key.deleted);
+    keys
+}
+
+/// Whether the secret that a key had in the backup was destroyed. If that version was pruned, the next one tells.
+fn was_destroyed(state: &State, key: &Key, then: &Entry) -> bool {
+    let versions = state.history(key.as_bytes());
+    let mut secrets = versions
+        .iter()
+        .filter(|meta| meta.kind == Some(ValueKind::Sealed));
+    secrets
+        .rfind(|meta| meta.revision >= then.meta.revision)
+        .is_some_and(|meta| state.wrap(key.as_bytes(), meta.revision).is_none())
+}
+
+fn needs_shares() -> Status {
+    invalid(
+        "the cluster lacks the key of this backup, as after a recovery that has dropped its history; nothing was changed; \
+         give the recovery shares of its time with --shares-file",
+    )
 }
 
 /// The value of a key, if it is a secret that was not destroyed.

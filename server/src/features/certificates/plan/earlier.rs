@@ -30,6 +30,7 @@ impl Planner<'_> {
         &self,
         name: &CertificateName,
         selection: Option<&Selection>,
+        reuses_retired: bool,
     ) -> Result<Change, Status> {
         let present = stored::template(self.state, name).ok_or_else(|| missing(name))?;
         if present.settings.purpose == Purpose::Ca
@@ -81,12 +82,36 @@ impl Planner<'_> {
         chain.check(self.now).map_err(invalid)?;
         let certificate =
             KeyedCertificate::new(chain, key.ok_or_else(|| unknown(name))?).map_err(invalid)?;
+        let may_revive = reuses_retired || template.settings.purpose != Purpose::Encryption;
+        let revival = self.check_revival(name, certificate.chain(), may_revive)?;
         let mut change = self.replace(name, &certificate, &template)?;
+        change.warnings.extend(revival);
         if was_approved && approval::template(self.state, name).as_ref() != Some(&template) {
             approval::grant(&mut change, name, &template);
             change.approves = true;
         }
         Ok(change)
+    }
+
+    /// Refuses a version whose private key was destroyed, or returns the warning that names it.
+    pub(super) fn check_revival(
+        &self,
+        name: &CertificateName,
+        chain: &CertificateChain,
+        is_allowed: bool,
+    ) -> Result<Option<String>, Status> {
+        let Some(retired) = self.history().revived(name, chain.info())? else {
+            return Ok(None);
+        };
+        let what = format!(
+            "this is the private key of version {retired} of {name}, which was retired or destroyed"
+        );
+        if is_allowed {
+            return Ok(Some(format!("{what}; it is now stored again")));
+        }
+        Err(Reason::Destroyed.status(format!(
+            "{what}; nothing was changed. Use a new key, or add --force to encrypt with this one again"
+        )))
     }
 
     /// The selected version of a CA, if it differs from the present one only in whom clients trust.

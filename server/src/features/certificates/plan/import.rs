@@ -23,6 +23,7 @@ impl Planner<'_> {
         purpose: Option<Purpose>,
         certificate: &[u8],
         key: Option<&SecretBytes>,
+        reuses_retired: bool,
     ) -> Result<Change, Status> {
         let file = CertificateFile::read(certificate, None).map_err(invalid)?;
         let has_key = key.is_some();
@@ -52,11 +53,24 @@ impl Planner<'_> {
             settings.purpose = Purpose::Encryption;
         }
         (settings.purpose, settings.valid_seconds) = (purpose.unwrap_or(settings.purpose), 0);
-        if settings.purpose == Purpose::Encryption && chain.info().not_after <= self.now {
+        let is_expired = chain.info().not_after <= self.now;
+        let encrypts = settings.purpose == Purpose::Encryption && !is_expired;
+        let revival = self.check_revival(name, &chain, reuses_retired || !encrypts)?;
+        if settings.purpose == Purpose::Encryption && is_expired {
             let expired = KeyedCertificate::new(chain, key).map_err(invalid)?;
-            return self.import_expired(name, &expired, &template, was_encryption);
+            let mut change = self.import_expired(name, &expired, &template, was_encryption)?;
+            change.warnings.extend(revival);
+            return Ok(change);
         }
-        let (chain, warnings) = self.examine(name, chain, settings)?;
+        let (chain, mut warnings) = self.examine(name, chain, settings)?;
+        warnings.extend(revival);
+        let is_tls_assumed = purpose.is_none() && settings.purpose == Purpose::Tls;
+        if is_tls_assumed && may_be_for_data(&chain) {
+            warnings.push(
+                "this certificate has no host names, but is stored for TLS, so each version replaces the key of the one before; \
+                 to encrypt data, import it with --purpose encryption, and otherwise with --purpose tls".to_owned(),
+            );
+        }
         let mut change = self.replace(
             name,
             &KeyedCertificate::new(chain, key).map_err(invalid)?,
@@ -102,7 +116,7 @@ impl Planner<'_> {
                 "the key usages of the CA's answer do not allow {usage}; correct its template"
             )));
         }
-        self.import(name, None, answer, None)
+        self.import(name, None, answer, None, false)
     }
 
     /// Stores a certificate whose private key is in a security module.
@@ -329,6 +343,12 @@ fn suits_data_better(chain: &CertificateChain) -> bool {
     let usages = Usage::of(chain);
     let suits_tls = allows_tls(chain) && usages.contains(&Usage::Signing);
     usages.contains(&Usage::Encryption) && !suits_tls
+}
+
+/// Whether its usages leave the purpose open, and no host name points to TLS.
+fn may_be_for_data(chain: &CertificateChain) -> bool {
+    let encrypts = Usage::of(chain).contains(&Usage::Encryption);
+    encrypts && chain.info().names.is_empty() && !suits_data_better(chain)
 }
 
 /// The usages of a purpose, the most important first.

@@ -66,7 +66,7 @@ impl Holder {
 }
 
 /// Opens all epochs of the keyring, if there is one.
-pub(super) fn open(
+pub(crate) fn open(
     state: &State,
     holder: Option<&Holder>,
 ) -> Result<Option<Keyring>, KeyringError> {

@@ -17,12 +17,14 @@ use crate::{
         view::{KeyView, join},
     },
     error::CommandError,
+    plaintext,
     session::Session,
 };
 
 /// Bring back the keys and secrets that a backup has below a prefix, as a new revision
 ///
-/// `kvctl backup fetch` saves a backup of a node as a file. `kvctl rollback` undoes the change.
+/// `kvctl backup fetch` saves a backup of a node as a file. `kvctl rollback` undoes the change. Missing versions of named
+/// keys and encryption certificates return beside the newer ones, only to decrypt, and stay until you retire them.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Restore {
     /// A backup of this cluster; - for standard input
@@ -40,6 +42,10 @@ pub(crate) struct Restore {
     /// Give a key that has become a secret its older value as plaintext, instead of encrypting that value
     #[arg(long)]
     replace_secret: bool,
+
+    /// File with recovery shares, for a backup whose epoch the cluster lacks. The node receives them, and does not store them
+    #[arg(long, value_name = "FILE")]
+    shares_file: Option<PathBuf>,
 
     /// Show the changes without writing them
     #[arg(long)]
@@ -63,6 +69,11 @@ impl Restore {
         (options.sync, options.dry_run) = (self.sync, self.dry_run);
         (options.replace_secrets, options.in_batches) = (self.replace_secret, true);
         options.note = self.note.unwrap_or_default();
+        options.shares = self
+            .shares_file
+            .as_deref()
+            .map(plaintext::read_file)
+            .transpose()?;
         let client = session.connect_to_write(self.force).await?;
         let backups = client.backups();
         if !self.replace_secret && !self.dry_run && has_older_nodes(&client).await {
@@ -83,6 +94,9 @@ impl Restore {
             }
         }
         let done = backups.restore(file, self.prefix.range(), options).await?;
+        for warning in &done.warnings {
+            session.output.warn(warning);
+        }
         report_batches(&session.output, &done.batches)?;
         for objection in &done.objections {
             session
@@ -101,6 +115,7 @@ impl Restore {
                 "batches": done.batches.written,
                 "changed": done.keys.len(),
                 "keys": keys.collect::<Vec<_>>(),
+                "warnings": done.warnings,
             }));
         }
         for one in &done.keys {

@@ -171,6 +171,17 @@ impl Secrets {
         }
     }
 
+    /// The file may still have a value that was destroyed. Nothing is left to compare it with.
+    pub(crate) async fn warn_of_destroyed(&self, client: &Client, output: &Output) {
+        for key in &self.keys {
+            if client.has_destroyed_version(key).await.unwrap_or(false) {
+                output.warn(format_args!(
+                    "a value of the secret {key} was destroyed; if the file still has that value, this import brings it back"
+                ));
+            }
+        }
+    }
+
     /// The secrets with their keys and types.
     pub(crate) fn into_pairs(self) -> Vec<(Key, Secret)> {
         self.keys.into_iter().zip(self.values).collect()
