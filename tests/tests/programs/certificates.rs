@@ -7,6 +7,7 @@ mod differential;
 mod dotnet;
 mod encryption;
 mod files;
+mod guide;
 mod keys;
 mod leaks;
 mod model;

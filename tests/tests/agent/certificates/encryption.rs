@@ -38,7 +38,7 @@ async fn until_reported(client: &Client) {
             .entries
             .iter()
             .flat_map(|entry| &entry.report.items)
-            .any(|item| item.name == "decrypts")
+            .any(|item| item.name == "decrypts" && !item.digest.is_empty())
             .then_some(())
     });
     reported.await.unwrap();
@@ -90,6 +90,7 @@ async fn programs_decrypt_data_of_every_version_also_without_servers() {
     let (mut cluster, client) = cluster().await;
     kvctl(&cluster, ISSUE).await;
     let (mut agent, _) = agent(&cluster, SETTINGS);
+    agent.render(&["--once"]).await.fails(0, &["next renewal"]);
     agent.start().unwrap();
     until_reported(&client).await;
     let first = encrypt(&client, &agent, "first").await;
@@ -100,6 +101,9 @@ async fn programs_decrypt_data_of_every_version_also_without_servers() {
         stored(&client).await.next.is_some(),
         "it waits for the agent"
     );
+    let exported =
+        program::kvctl(&cluster.context_file(), &["certificate", "export", "data"]).await;
+    exported.fails(0, &["does not follow renewals", "a newer version waits"]);
     agent.start().unwrap();
     until_active(&client).await;
     let second = encrypt(&client, &agent, "second").await;
@@ -201,6 +205,37 @@ async fn a_key_is_not_retired_while_the_service_of_an_agent_may_encrypt_for_it()
     fs::remove_file(agent.join("broken")).unwrap();
     until_installed(&client, true).await;
     retire().await.success();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_agent_is_known_with_its_first_key_and_keeps_it_if_it_is_retired_behind_its_back() {
+    let (cluster, client) = cluster().await;
+    kvctl(&cluster, ISSUE).await;
+    let first = in_use(&client).await;
+    let hook = r#"hook = { exec = ["touch", "@DIR@/loaded"] }"#;
+    let (mut agent, _) = agent(&cluster, &format!("{SETTINGS}{hook}"));
+    agent.start().unwrap();
+    until("the hook", || agent.join("loaded").exists()).await;
+    agent.kill();
+    kvctl(&cluster, "certificate renew data").await;
+    assert_eq!(in_use(&client).await, first, "the renewal waits");
+
+    kvctl(&cluster, "fleet forget certificates/data/").await;
+    until_active(&client).await;
+    kvctl(&cluster, &format!("certificate retire data {first} --yes")).await;
+    agent.start().unwrap();
+    let is_reported = || async {
+        let findings = client.cluster().health().await.ok()?.findings;
+        findings.into_iter().find(|it| it.id == "key-lost")
+    };
+    wait::until("the finding", TIMEOUT, is_reported)
+        .await
+        .unwrap();
+    until_installed(&client, true).await;
+    let key = agent.join(format!("data/current/keys/{first}.pem"));
+    assert!(key.exists());
+    kvctl(&cluster, "fleet discard-keys certificates/data/ --yes").await;
+    until("the end of the key", || !key.exists()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

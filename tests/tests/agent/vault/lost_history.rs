@@ -80,9 +80,10 @@ async fn after_a_revert_data_is_rewrapped_to_the_version_that_the_cluster_has() 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "ci: slow"]
-async fn a_version_that_a_recovery_has_lost_can_return_after_a_rotation() {
+async fn a_version_that_a_recovery_has_lost_returns_from_a_later_epoch_only_to_decrypt() {
     let (mut cluster, operator) = prepared(1).await;
     let older = back_up(&cluster, "older").await;
+    operator.ok("keyring rotate --wait --reason test").await;
     operator.ok("transit rotate billing-data --now").await;
     let mut served = Served::on(&cluster, "n1").await;
     let lost = until_encrypted_by(&served.caller("billing"), 2).await;
@@ -90,13 +91,12 @@ async fn a_version_that_a_recovery_has_lost_can_return_after_a_rotation() {
     served.agent.kill();
 
     restore(&mut cluster, &older).await;
-    operator.ok("transit rotate billing-data --now").await;
+    let line = format!("backup restore {newer} --prefix holdfast/transit/billing-data/versions/");
+    operator.run(&line).await.fails(1, &["--shares-file"]);
+    let shares = cluster.folder().join("all-shares");
     operator
-        .ok(&format!(
-            "backup restore {newer} --prefix holdfast/transit/billing-data/versions/"
-        ))
+        .ok(&format!("{line} --shares-file {}", shares.display()))
         .await;
-    operator.ok("transit rotate billing-data --now").await;
     served.start().await;
     until_encrypted_by(&served.caller("billing"), 102).await;
     assert_eq!(served.caller("billing").decrypt(&lost).await, "iban");

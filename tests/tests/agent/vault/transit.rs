@@ -254,6 +254,6 @@ async fn no_ordinary_command_and_no_restore_loses_a_key() {
     assert_eq!(operator.json("transit list").await, json!({ "keys": [] }));
     assert_eq!(
         operator.json("transit create billing-data").await["active"],
-        3
+        103
     );
 }

@@ -133,6 +133,8 @@ async fn one_prefix_of_a_backup_returns_as_a_normal_change() {
     );
     let planned = kvctl_json(&context, &restore(&backup, &["--dry-run"])).await;
     assert_eq!(planned["changed"], 2, "{planned}");
+    let warnings = planned["warnings"].to_string();
+    assert!(warnings.contains("shop/secret was destroyed"), "{planned}");
     assert_eq!(value(&client, "shop/mode").await.unwrap(), "later");
 
     let said = kvctl(&context, &restore(&backup, &[])).await.success();
@@ -152,6 +154,13 @@ async fn one_prefix_of_a_backup_returns_as_a_normal_change() {
     let synced = kvctl_json(&context, &restore(&backup, &["--sync"])).await;
     assert_eq!(synced["changed"], 1, "{synced}");
     assert_eq!(value(&client, "shop/added").await, None);
+
+    let file = cluster.folder().join("old.json");
+    fs::write(&file, r#"{"secret": "hunter2"}"#).unwrap();
+    let import = ["import", text(&file), "--prefix=shop", "--secret=secret"];
+    kvctl(&context, &import)
+        .await
+        .fails(0, &["shop/secret was destroyed"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -21,6 +21,13 @@ async fn no_command_loses_an_encryption_key() {
     );
     let settings = r#"put certificates/data/settings {"purpose":"tls","source":"import"}"#;
     subject.run(settings).await.fails(1, &["is for encryption"]);
+    subject.ok("backup create --out backup").await;
+    subject
+        .warns(
+            "certificate export data --key --out first.pem",
+            &["next renewal"],
+        )
+        .await;
     subject.ok("certificate renew data").await;
     let second = subject.sha256("data").await;
     for line in [
@@ -50,9 +57,11 @@ async fn no_command_loses_an_encryption_key() {
     subject
         .ok(&format!("certificate rollback data {}", &second[..8]))
         .await;
-    subject
-        .ok(&format!("certificate retire data {first} --yes"))
+    let prefix = format!("--prefix certificates/data/previous/{first}/");
+    let retired = subject
+        .run(&format!("certificate retire data {first} --yes"))
         .await;
+    retired.fails(0, &["kvctl backup fetch", &prefix]);
     subject
         .run(&format!("certificate rollback data --to {revision}"))
         .await
@@ -63,12 +72,36 @@ async fn no_command_loses_an_encryption_key() {
         ))
         .await
         .fails(1, &["was destroyed"]);
+
+    // The retired version returns only to decrypt, unless the user insists.
+    let import = "certificate import data --file first.pem";
+    subject.run(import).await.fails(1, &[&first, "--force"]);
+    subject
+        .warns(
+            &format!("backup restore backup {prefix}"),
+            &[&first, "was retired"],
+        )
+        .await;
+    let restore = "backup restore backup --prefix certificates/data/ --sync";
+    subject.ok(restore).await;
+    assert_eq!(subject.show("data").await["previous"][0]["sha256"], first);
+    for line in [import, "certificate rollback data"] {
+        subject.run(line).await.fails(1, &["was retired"]);
+    }
     assert_eq!(subject.sha256("data").await, second);
+    subject
+        .warns("certificate rollback data --force", &["was retired"])
+        .await;
+    assert_eq!(subject.sha256("data").await, first);
+    subject.ok("certificate rollback data").await;
+
     subject.ok("certificate revoke data --yes").await;
     subject
         .run("certificate rollback data")
         .await
         .fails(1, &["is revoked"]);
+    subject.ok("certificate destroy data --yes").await;
+    subject.run(restore).await.fails(1, &["was destroyed"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -201,6 +234,16 @@ async fn imported_encryption_keys_stay_also_if_they_have_expired() {
     let subject = Subject::start(1).await;
     subject.create("leaf", "/CN=data", "leaf", 99, "keyUsage=keyAgreement");
     subject.create_dated("old", "20200101000000Z", "20210101000000Z");
+    subject.create("bare", "/CN=bare", "bare", 99, "basicConstraints=CA:FALSE");
+    let bare = "certificate import bare --file bare.crt --file bare.key";
+    subject.warns(bare, &["--purpose encryption"]).await;
+    subject.ok("certificate destroy bare --yes").await;
+    subject
+        .warns(
+            &format!("{bare} --purpose encryption --force"),
+            &["destroyed"],
+        )
+        .await;
     subject
         .ok("certificate import data --purpose encryption --file leaf.crt --file leaf.key")
         .await;
@@ -232,6 +275,7 @@ async fn imported_encryption_keys_stay_also_if_they_have_expired() {
             b"old data"
         );
     }
+    super::guide::rewraps_what_the_sdk_has_encrypted(&subject);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
