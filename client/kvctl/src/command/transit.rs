@@ -249,7 +249,7 @@ async fn retire(
             .json(&json!({ "name": name.as_str(), "retired": version, "backup": backup }))
     } else {
         session.output.line(format_args!(
-            "{what} is destroyed; older backups still contain it"
+            "{what} is destroyed; older backups may still contain it"
         ))
     }
 }
