@@ -64,7 +64,7 @@ impl Node {
 
 impl Content {
     pub(super) const LARGE_NUMBER: Self = Self::Unsupported(Unsupported {
-        found: "a number beyond 64 bits",
+        found: "a number beyond 64 bits with a sign",
         advice: "put it in quotes to keep it as text",
     });
 

@@ -106,8 +106,8 @@ fn all_problems_of_a_file_are_listed_at_once() {
         (
             "{\n\"a\": 1e999,\n\"b\": {\n\"c\": 9223372036854775808,\n\"c\": 1}}",
             Format::Json.into(),
-            "3 problems\n  line 2: a is a number beyond 64 bits, which is not supported; put it in quotes to keep it \
-             as text\n  line 4: b/c is a number beyond 64 bits, which is not supported\n  line 5: b/c is given twice; \
+            "3 problems\n  line 2: a is a number beyond 64 bits with a sign, which is not supported; put it in quotes to keep it \
+             as text\n  line 4: b/c is a number beyond 64 bits with a sign, which is not supported\n  line 5: b/c is given twice; \
              remove one of them",
         ),
         (

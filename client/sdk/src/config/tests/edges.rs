@@ -99,6 +99,22 @@ fn errors_name_their_field() {
 }
 
 #[test]
+fn nothing_that_is_stored_is_lost_to_a_lenient_reading() {
+    let keys = json!({"field/path": false, "field/bucket": "b", "field/region": "r"});
+    assert!(read::<Archive>(keys, json!({})).starts_with("Remote"));
+
+    let too_long = open::<One<[u8; 2]>>(&json!({"field": [1, 2, 3]}), &json!({}));
+    assert!(
+        too_long
+            .unwrap_err()
+            .starts_with("field: the list is too long")
+    );
+
+    let spellings = open::<BTreeMap<IpAddr, u8>>(&json!({"FE80::1": 2}), &json!({"fe80::1": 1}));
+    assert!(spellings.unwrap().load().values().eq([&2]));
+}
+
+#[test]
 fn a_name_that_cannot_be_decoded_stays_literal() {
     let keys = json!({"field/50%": 1, "field/%2f": 2, "field/%2Fapi": 3});
     let map = read::<BTreeMap<String, u8>>(keys, json!({}));

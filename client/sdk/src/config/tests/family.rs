@@ -98,6 +98,7 @@ structs! {
         tag_first: TagFirst,
         untagged: Untagged,
         twin: Untagged,
+        optional: Vec<Option<Untagged>>,
         strict_untagged: StrictUntagged,
         flat_external: FlatExternal,
         flat_untagged: FlatUntagged,
@@ -136,6 +137,7 @@ structs! {
         nothing: (),
         choice: Nullable,
         limit: Option<Unlimited>,
+        members: BTreeMap<String, ()>,
     }
 }
 

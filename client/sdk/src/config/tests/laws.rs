@@ -62,10 +62,6 @@ fn an_imported_file_gives_the_value_that_its_library_wrote() {
         let whole = Entry::local(key("whole"), Value::Json(of_figment.to_string()), 1);
         assert_eq!(read_value::<T>(&whole).unwrap(), value);
 
-        // Like an import, a file leaves out `null` with a warning.
-        if !content.nulls.is_empty() {
-            return;
-        }
         let mut file = NamedTempFile::with_suffix(format!(".{format}")).unwrap();
         file.write_all(text.as_bytes()).unwrap();
         let config = Config::<T>::from_file(file.path()).open_blocking();

@@ -16,7 +16,7 @@ use super::{
     Config, ConfigBuilder, ConfigError, Loaded, Shared, loader::ConfigLoader, open::Source,
 };
 use crate::{
-    Entry, Key, MirrorView,
+    Entry, Key, MirrorView, Value,
     config::mirror::{SecretSnapshot, Secrets},
 };
 
@@ -100,13 +100,29 @@ impl<T: DeserializeOwned> FileFollower<T> {
         for (_, warning) in FileWarning::summarize(&content.warnings) {
             tracing::warn!(file = %path.display(), "{warning}");
         }
-        if !content.nulls.is_empty() {
-            tracing::warn!(file = %path.display(), keys = ?content.nulls, "left out, because they are null");
+        let entries = content.document.entries.into_iter();
+        let values: Vec<_> = entries.map(|it| (it.key, it.value)).collect();
+        let null = |key: &String| (key.clone(), Value::Json("null".to_owned()));
+        let nulls = content.nulls.iter().map(null);
+        match self.build_from(values.iter().cloned().chain(nulls)) {
+            // A field that is not optional gets its default, as after an import.
+            Err(error) if !content.nulls.is_empty() => {
+                tracing::warn!(file = %path.display(), %error, keys = ?content.nulls, "left out, because they are null");
+                self.build_from(values.into_iter())
+            }
+            built => built,
         }
+    }
+
+    fn build_from(
+        &self,
+        values: impl Iterator<Item = (String, Value)>,
+    ) -> Result<Loaded<T>, ConfigError> {
+        let path = &self.path;
         let mut entries = Vec::new();
-        for parameter in content.document.entries {
-            let key = Key::try_from(&parameter.key).map_err(|error| unusable(path, error))?;
-            entries.push(Arc::new(Entry::local(key, parameter.value, self.revision)));
+        for (key, value) in values {
+            let key = Key::try_from(&key).map_err(|error| unusable(path, error))?;
+            entries.push(Arc::new(Entry::local(key, value, self.revision)));
         }
         let view = MirrorView::of(entries, self.revision..=self.revision);
         match self

@@ -22,6 +22,8 @@ struct Finder {
     /// A list is one JSON value, so its items have no keys.
     in_list: bool,
     within: Within,
+    /// The configuration is a map, such as a JSON value, whose `null` is what a service reads as `None`.
+    is_untyped: bool,
     found: Vec<(String, Value)>,
 }
 
@@ -94,7 +96,13 @@ impl ser::Serializer for &mut Finder {
     methods! {
         Self = std::convert::identity;
         serialize_seq(Option<usize>), serialize_tuple(usize), serialize_tuple_struct(Name, usize),
-        serialize_tuple_variant(Name, u32, Name, usize), serialize_map(Option<usize>), serialize_struct(Name, usize),
+        serialize_tuple_variant(Name, u32, Name, usize), serialize_struct(Name, usize),
+    }
+
+    fn serialize_map(self, length: Option<usize>) -> Result<Self, Error> {
+        // A structure with `flatten` has no length.
+        self.is_untyped |= self.path.is_empty() && length.is_some();
+        Ok(self)
     }
 
     fn serialize_i128(self, number: i128) -> Result<(), Error> {
@@ -132,11 +140,15 @@ impl ser::Serializer for &mut Finder {
     }
 
     fn serialize_unit(self) -> Result<(), Error> {
+        // Its name may be all that matters, as with a flattened unit variant.
+        if matches!(self.within, Within::Field) && !self.is_untyped {
+            self.within = Within::Variant;
+        }
         self.serialize_none()
     }
 
     fn serialize_unit_struct(self, _: Name) -> Result<(), Error> {
-        self.serialize_none()
+        self.serialize_unit()
     }
 
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<(), Error> {

@@ -3,12 +3,12 @@
 //! A part whose type serde names can be read repeatedly, so it is adapted by itself. A seed can be used only once, so such a
 //! part is adapted together with the nearest node above it whose type is known.
 
-use std::slice;
+use std::{any::type_name, mem, slice};
 
 use holdfast_model::setting::Scalar;
 use serde::de::{
-    Deserialize, DeserializeSeed, Deserializer, EnumAccess, MapAccess, SeqAccess, VariantAccess,
-    Visitor,
+    Deserialize, DeserializeSeed, Deserializer, EnumAccess, Error as _, MapAccess, SeqAccess,
+    VariantAccess, Visitor,
 };
 
 use super::{FieldError, Node, read_part, reader::Reader};
@@ -16,6 +16,7 @@ use super::{FieldError, Node, read_part, reader::Reader};
 pub(super) struct Parts<'n> {
     rest: slice::IterMut<'n, Node>,
     has_parsed_names: bool,
+    is_sorted: bool,
     in_secret: bool,
 }
 
@@ -25,7 +26,18 @@ impl<'n> Parts<'n> {
         Self {
             rest: parts.map(|parts| parts.iter_mut()).unwrap_or_default(),
             has_parsed_names: node.state.has_parsed_names,
+            is_sorted: false,
             in_secret,
+        }
+    }
+
+    /// Fails if a tuple or an array has left items unread.
+    pub(super) fn end(self) -> Result<(), FieldError> {
+        match self.rest.len() {
+            0 => Ok(()),
+            left => Err(FieldError::custom(format!(
+                "the list is too long; remove {left} of its items"
+            ))),
         }
     }
 
@@ -76,6 +88,12 @@ impl<'de> MapAccess<'de> for Parts<'_> {
     fn next_entry<K: Deserialize<'de>, V: Deserialize<'de>>(
         &mut self,
     ) -> Result<Option<(K, V)>, FieldError> {
+        // Several names can be the same address or variant. A map keeps the last, so the highest layer must come last.
+        if !mem::replace(&mut self.is_sorted, true) && type_name::<K>() != type_name::<String>() {
+            let entries = mem::take(&mut self.rest).into_slice();
+            entries.sort_by_key(|entry| entry.rank);
+            self.rest = entries.iter_mut();
+        }
         match self.next_key()? {
             Some(name) => Ok(Some((name, self.next_value()?))),
             None => Ok(None),

@@ -2,11 +2,11 @@
 
 use std::{iter, str::FromStr};
 
-use holdfast_model::setting::{Content, Scalar};
+use holdfast_model::setting::{Content, Origin, Scalar};
 use holdfast_seal::{SECRET_NEWTYPE, field::Reference};
 use serde::de::{
     DeserializeSeed, Deserializer, Error as _, IntoDeserializer, Unexpected, Visitor,
-    value::{BytesDeserializer, MapDeserializer, SeqDeserializer},
+    value::{MapDeserializer, SeqDeserializer},
 };
 
 use super::{FieldError, Node, complaint::placeholder, parts::Parts};
@@ -24,7 +24,13 @@ impl Reader<'_> {
         seed: S,
     ) -> Result<S::Value, FieldError> {
         if self.node.state.is_hidden {
-            seed.deserialize(BytesDeserializer::new(&placeholder(self.node.state.id)))
+            let node = &mut Node::absent("");
+            node.content = Content::Bytes(placeholder(self.node.state.id));
+            node.state.is_hidden = true;
+            seed.deserialize(Reader {
+                node,
+                in_secret: self.in_secret,
+            })
         } else {
             seed.deserialize(self)
         }
@@ -77,7 +83,11 @@ impl<'de> Deserializer<'de> for Reader<'_> {
             Content::InvalidJson(line, column) => Err(FieldError::custom(format!(
                 "it is not valid JSON (line {line}, column {column})"
             ))),
-            Content::List(_) => visitor.visit_seq(Parts::of(self)),
+            Content::List(_) => {
+                let mut items = Parts::of(self);
+                let value = visitor.visit_seq(&mut items)?;
+                items.end().map(|()| value)
+            }
             Content::Group(_) => visitor.visit_map(Parts::of(self)),
         }
     }
@@ -120,7 +130,7 @@ impl<'de> Deserializer<'de> for Reader<'_> {
         let bytes = match (&self.node.content, self.text()) {
             // A `Secret<Vec<u8>>` accepts the bytes of a secret and those of a plain value.
             (_, Some(text)) if self.in_secret => text.as_bytes(),
-            (Content::Bytes(bytes), None) => bytes,
+            (Content::Bytes(bytes), None) if !self.node.state.is_hidden => bytes,
             _ => return self.deserialize_any(visitor),
         };
         visitor.visit_seq(SeqDeserializer::new(bytes.iter().copied()))
@@ -173,12 +183,22 @@ impl<'de> Deserializer<'de> for Reader<'_> {
         }
     }
 
+    fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, FieldError> {
+        match self.node.content {
+            // Serde would take a tag for the position of a variant. A name has no origin.
+            Content::Scalar(Scalar::Unsigned(tag)) if self.node.origin != Origin::Absent => {
+                visitor.visit_string(tag.to_string())
+            }
+            _ => self.deserialize_any(visitor),
+        }
+    }
+
     fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, FieldError> {
         visitor.visit_unit()
     }
 
     serde::forward_to_deserialize_any! {
-        char str string unit unit_struct tuple tuple_struct map identifier
+        char str string unit unit_struct tuple tuple_struct map
     }
 }
 

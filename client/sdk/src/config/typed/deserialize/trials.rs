@@ -48,9 +48,11 @@ impl<'a> Trials<'a> {
 
     /// Runs with one more part in a group or a list.
     pub(super) fn run_with(&mut self, group: &Path, position: usize, part: Node) -> Run {
+        let id = part.state.id;
         self.parts(group).insert(position, part);
         let run = self.run();
-        self.parts(group).remove(position);
+        // A map may have sorted its entries.
+        self.parts(group).retain(|part| part.state.id != id);
         run
     }
 

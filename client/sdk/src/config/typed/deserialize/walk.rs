@@ -74,6 +74,9 @@ impl Walk {
             return ControlFlow::Break(End::Aliases(pair));
         }
         if run.discarded().iter().any(|it| self.follow(trials, it)) {
+            // Entries that have left their window cannot be checked any more.
+            self.unchecked
+                .retain(|id| self.windows.is_empty() || trials.find(*id).is_some());
             self.unchecked.push(self.last);
         } else if self.convert_unused(trials, &run) || self.repair(trials, &last, &run) {
             self.has_adapted = true;
@@ -111,7 +114,7 @@ impl Walk {
         true
     }
 
-    /// Converts a value that would otherwise be lost. If a variant takes it as it is, it stays.
+    /// Converts a value that would otherwise be lost. A variant that fits the stored values comes first.
     fn convert_unused(&mut self, trials: &mut Trials<'_>, run: &Run) -> bool {
         let mut all = self.unchecked.iter().rev();
         let has_converted = all.any(|&id| {
@@ -119,14 +122,38 @@ impl Walk {
                 return false;
             };
             let mut numbers = 0..run.discarded().len();
-            !numbers.is_empty()
-                && !trials.is_used(id)
-                && numbers.any(|number| forms::convert(trials, &path, run, number))
+            if numbers.is_empty() || trials.is_used(id) {
+                return false;
+            }
+            let stored = trials.node(&path).clone();
+            if !numbers.any(|number| forms::convert(trials, &path, run, number)) {
+                return false;
+            }
+            let converted = std::mem::replace(trials.node(&path), stored);
+            let is_harmless = !self.displaces(trials, &path, &converted);
+            if is_harmless {
+                *trials.node(&path) = converted;
+            }
+            is_harmless
         });
         if !has_converted {
             self.unchecked.clear();
         }
         has_converted
+    }
+
+    /// Whether a conversion would lose another value, because an earlier variant then fits.
+    fn displaces(&self, trials: &mut Trials<'_>, at: &Path, converted: &Node) -> bool {
+        let mut used = self.unchecked.clone();
+        used.retain(|id| trials.is_used(*id));
+        !used.is_empty()
+            && trials.tentatively(&[], |trials| {
+                *trials.node(at) = converted.clone();
+                for path in trials.select(&|node| node.state.is_hidden) {
+                    trials.node(&path).state.is_hidden = false;
+                }
+                !used.iter().all(|id| trials.is_used(*id))
+            })
     }
 
     /// Applies the rule for the complaint that has ended an attempt. `false`: there is none.
