@@ -8,6 +8,7 @@ pub(crate) mod changes;
 mod conditions;
 pub(crate) mod escrow;
 mod fleet;
+mod holders;
 mod lost_keys;
 pub(crate) mod recovery;
 mod services;

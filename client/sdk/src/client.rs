@@ -13,12 +13,14 @@ mod renewal;
 pub(crate) mod runtime;
 
 use std::{
+    collections::BTreeSet,
     fmt,
     path::{Path, PathBuf},
     sync::{Arc, OnceLock, atomic::AtomicBool},
     time::{Duration, Instant},
 };
 
+use holdfast_model::lost_key::KeyId;
 use holdfast_proto::v1;
 use holdfast_seal::SymmetricKey;
 use parking_lot::Mutex;
@@ -85,6 +87,8 @@ pub(crate) struct Inner {
     /// When the nodes were last told that this client renews leases.
     announced_at: Mutex<Option<Instant>>,
     earlier_mirrors: EarlierMirrors,
+    /// The [marks](crate::config::key_marks) of all handles, whatever caches they have.
+    key_marks: Mutex<BTreeSet<KeyId>>,
     outage: Mutex<Option<Outage>>,
     /// Reload and renew the certificate, and resolve `srv:` endpoints until the client is dropped.
     tasks: OnceLock<JoinSet<()>>,
@@ -233,6 +237,7 @@ impl Client {
             refreshing: AtomicBool::new(false),
             announced_at: Mutex::default(),
             earlier_mirrors: EarlierMirrors::default(),
+            key_marks: Mutex::default(),
             outage: Mutex::default(),
             tasks: OnceLock::new(),
         }))
@@ -365,6 +370,10 @@ impl Client {
 
     pub(crate) fn earlier_mirrors(&self) -> &EarlierMirrors {
         &self.inner.earlier_mirrors
+    }
+
+    pub(crate) fn key_marks(&self) -> &Mutex<BTreeSet<KeyId>> {
+        &self.inner.key_marks
     }
 
     pub(crate) fn nodes(&self) -> &Nodes {

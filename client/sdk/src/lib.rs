@@ -130,6 +130,7 @@ pub mod last_good {
     pub use crate::config::{
         cache::SavedState,
         held_keys::{HeldKey, HeldKeys},
+        key_marks::KeyMarks,
         last_good::{LastGood, Trial},
     };
 }

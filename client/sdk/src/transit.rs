@@ -18,7 +18,7 @@ mod report;
 use std::collections::BTreeSet;
 
 pub use holdfast_model::transit::{KeyVersions, TransitName};
-use holdfast_model::{cluster_version, transit};
+use holdfast_model::{cluster_version, key_life::LastLoss, transit};
 use holdfast_proto::v1;
 use holdfast_seal::{OsRandom, SymmetricKey};
 
@@ -80,7 +80,8 @@ impl TransitClient {
                 "older nodes could lose a key; update every node first".to_owned(),
             ));
         }
-        let (version, active) = (key.first_version(), name.active_key());
+        let version = key.first_version_after(self.last_loss(name).await?);
+        let active = name.active_key();
         let first = name.version_key(version);
         let mut transaction = Transaction::new()
             .when(Condition::absent(&first))
@@ -107,8 +108,8 @@ impl TransitClient {
     pub async fn rotate(&self, name: &TransitName, note: &str) -> Result<u32, TransitError> {
         loop {
             let key = self.get(name).await?;
-            let page = self.0.range(name.range(), RangeOptions::default()).await?;
-            let version = key.next_version(page.revision, self.last_loss(name).await?);
+            let loss = self.last_loss(name).await?;
+            let version = key.next_version(loss.revision, loss.lost_before);
             let version = version.ok_or_else(|| {
                 TransitError::NotPossible(format!("{name} has no version left; use another key"))
             })?;
@@ -241,8 +242,8 @@ impl TransitClient {
         )?)
     }
 
-    /// A revision after the last recovery or revert, or 0.
-    async fn last_loss(&self, name: &TransitName) -> Result<u64, TransitError> {
+    async fn last_loss(&self, name: &TransitName) -> Result<LastLoss, TransitError> {
+        let page = self.0.range(name.range(), RangeOptions::default()).await?;
         let fleet = self
             .0
             .fleet()
@@ -253,10 +254,13 @@ impl TransitClient {
         let is_reverted = reports.any(|report| {
             report.prefix == name.prefix() && report.state() == v1::FleetState::Rejected
         });
-        Ok(if is_reverted {
-            u64::MAX
-        } else {
-            fleet.lost_before
+        Ok(LastLoss {
+            revision: page.revision,
+            lost_before: if is_reverted {
+                u64::MAX
+            } else {
+                fleet.lost_before
+            },
         })
     }
 

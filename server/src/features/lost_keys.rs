@@ -20,7 +20,7 @@ use holdfast_kernel::{
     keyring::{Keys, envelopes},
 };
 use holdfast_model::{
-    certificate::{CertificateName, CertificatePurpose},
+    certificate::{CertificateName, CertificatePart, CertificatePurpose, CertificateSource},
     finding::Severity,
     lost_key::{KeyId, LossState, LostKey},
     record::{Violation, require},
@@ -67,17 +67,62 @@ impl Feature for LostKeys {
         // A backup may have brought it back.
         all.filter(|(id, _)| !is_present(keys, state, id).unwrap_or(false))
             .map(|(id, lost)| finding(state, &id, &lost))
+            .chain((stored::names(state).iter()).filter_map(|name| superseded(state, name)))
             .collect()
     }
 }
 
-fn finding(state: &State, id: &KeyId, lost: &LostKey) -> Finding {
-    let mut description = format!(
-        "the cluster has lost {id}; only clients such as {} can decrypt its data",
-        lost.holder
+/// Whether a version encrypts that a returned one had replaced, and no fresh one waits. The leader then renews the certificate.
+pub(crate) fn is_superseded(state: &State, name: &CertificateName) -> bool {
+    let folder = KeyRange::prefix(format!("{}lost/", name.prefix()));
+    let records = state
+        .range(&folder)
+        .filter_map(|(_, entry)| LostKey::read(&entry.value));
+    let superseded: Vec<_> = records.flat_map(|lost| lost.supersedes).collect();
+    if superseded.is_empty() {
+        return false;
+    }
+    let next = stored::chain_in(state, &name.next(CertificatePart::Certificate));
+    let newest = next.or_else(|| stored::chain(state, name));
+    newest.is_some_and(|chain| superseded.contains(&chain.info().fingerprint))
+}
+
+fn superseded(state: &State, name: &CertificateName) -> Option<Finding> {
+    if !is_superseded(state, name) {
+        return None;
+    }
+    let solution = match stored::settings(state, name)?.source {
+        CertificateSource::Import => format!("kvctl certificate import {name} --file FILE"),
+        _ => format!("kvctl certificate renew {name}"),
+    };
+    let description = format!(
+        "the certificate {name} encrypts with a version that was replaced before the cluster lost history; it needs a new one"
     );
+    let finding = Finding::new(
+        "key-superseded",
+        Severity::Warning,
+        name.as_str(),
+        description,
+        solution,
+    );
+    Some(finding.visible_to(Visibility::Prefix(name.prefix().into())))
+}
+
+fn finding(state: &State, id: &KeyId, lost: &LostKey) -> Finding {
+    let holder = &lost.holder;
+    let mut description = if lost.retired {
+        format!(
+            "{id} is retired, but {holder} may have encrypted with it while it could not follow the cluster"
+        )
+    } else {
+        format!("the cluster has lost {id}; only clients such as {holder} can decrypt its data")
+    };
     let returning = format!("kvctl fleet return-keys {}", id.prefix());
     let solution = match (check_return(state, id, lost), id) {
+        (Ok(()), _) if lost.retired => format!(
+            "{returning} # then rewrap and retire again; if no data needs it, kvctl fleet discard-keys {}",
+            id.record()
+        ),
         (Ok(()), _) => returning,
         (Err(_), KeyId::Certificate(name, _)) => {
             format!("kvctl certificate issue {name} --purpose encryption # then {returning}")

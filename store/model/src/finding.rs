@@ -118,6 +118,7 @@ pub const IDS: &[&str] = &[
     "service-stopped",
     "service-moved",
     "key-lost",
+    "key-superseded",
     "escrow-in-doubt",
     "transit-unusable",
     "transit-waiting",

@@ -17,7 +17,7 @@
 //! | [`record`] | tells records from a user's own keys. Alerts and all later kinds are below `holdfast/` |
 //!
 //! [`condition`] says from these records and the reports of agents whether a service is safe. [`setting`] turns keys and their
-//! [layers](layer) into the fields that a service reads.
+//! [layers](layer) into the fields that a service reads. [`key_life`] has the rules for both kinds of encryption keys.
 //!
 //! Invariants:
 //!
@@ -39,6 +39,7 @@ pub mod condition;
 pub mod duration;
 pub mod escrow;
 pub mod finding;
+pub mod key_life;
 pub mod layer;
 pub mod lease;
 pub mod lost_key;

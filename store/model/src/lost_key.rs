@@ -1,4 +1,5 @@
-//! Versions of named keys and encryption certificates that clients hold and the cluster has lost, as after a restore.
+//! Versions of named keys and encryption certificates that data may need and the cluster lacks: it has lost them, as in a
+//! restore, or a client has encrypted with them after their retirement.
 //!
 //! | key of the record | the version |
 //! |---|---|
@@ -37,6 +38,12 @@ pub struct LostKey {
     pub holder: String,
     /// Whether it is a version of a derived named key.
     pub derived: bool,
+    /// Whether it was retired, and not lost with a part of the history.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub retired: bool,
+    /// Of a returned certificate: the fingerprints of the older versions that must not go on encrypting.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub supersedes: Vec<String>,
 }
 
 /// What was decided about a lost version.

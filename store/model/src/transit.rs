@@ -7,8 +7,7 @@
 //! | `retired/N` | the digest of a destroyed version. Only that same version may have the number again |
 //! | `lost/…` | see [`lost_key`](crate::lost_key) |
 //!
-//! As with encryption certificates, a new version becomes active when all who decrypt have reported that they have it, and only
-//! its destruction by name removes a version.
+//! [`key_life`](crate::key_life) says when a version becomes active, and when it may be removed.
 
 use std::{collections::BTreeMap, fmt, str::FromStr};
 
@@ -17,6 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     format,
+    key_life::LastLoss,
     lost_key::KeyId,
     record::{Stored, Violation, is_name, require},
     transaction::{Condition, Operation, Transaction},
@@ -184,8 +184,11 @@ impl KeyVersions {
             .versions
             .last_key_value()
             .map_or(self.activated, |(_, written)| written.0);
-        let is_recovered =
-            written < lost_before || revision.saturating_sub(written) >= RECOVERY_REVISIONS;
+        let is_recovered = LastLoss {
+            revision,
+            lost_before,
+        }
+        .follows(written);
         let next = self
             .latest()
             .checked_add(if is_recovered { LOSS_GAP } else { 1 })?;
@@ -199,6 +202,16 @@ impl KeyVersions {
             lost => lost.saturating_add(LOSS_GAP),
         };
         above_lost.max(self.highest_retired.saturating_add(1))
+    }
+
+    /// The same in a cluster that may have lost a whole key of this name. It leaves the gap of a rotation.
+    #[doc(hidden)]
+    pub fn first_version_after(&self, loss: LastLoss) -> u32 {
+        if !loss.follows(0) {
+            return self.first_version();
+        }
+        let highest = self.highest_lost.max(self.highest_retired).max(1);
+        highest.saturating_add(LOSS_GAP)
     }
 
     /// The version that waits to become active, with its revision and time.
@@ -277,5 +290,3 @@ const MAX_NAME_BYTES: usize = 64;
 const DERIVED_FORMAT: u32 = 2;
 /// Leaves room for lost versions that nobody has reported yet.
 const LOSS_GAP: u32 = 100;
-/// A restore as a new cluster skips this many.
-const RECOVERY_REVISIONS: u64 = 1 << 32;

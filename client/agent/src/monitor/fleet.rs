@@ -137,6 +137,9 @@ fn report(name: &str, status: &SetStatus, place: &Place) -> Report {
             };
             report.items.insert(0, item);
         }
+    } else if certificate.is_some() && status.problem.is_none() && reads_private_key(status) {
+        // This report may replace the announcement of the first installation.
+        report.items.insert(0, item(DECRYPTS_ITEM, ""));
     }
     let used = certificate.filter(|_| !status.is_standby);
     if let Some((address, served)) = used.and_then(|certificate| certificate.served.as_ref()) {
@@ -274,6 +277,10 @@ pub(crate) fn health_item(health: &ServiceHealth) -> ReportItem {
 }
 
 /// The installed certificate, by its fingerprint.
+fn reads_private_key(status: &SetStatus) -> bool {
+    status.prefixes.iter().any(|it| it.ends_with("/key"))
+}
+
 fn certificate_item(installed: &CertificateSummary) -> ReportItem {
     let is_expired = installed.seconds_left(SystemTime::now()) <= 0;
     let verb = if is_expired {

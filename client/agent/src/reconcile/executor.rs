@@ -109,7 +109,7 @@ impl Executor {
     /// An operator asks for the run, so files that have failed are tried again, and no other node tries them first.
     pub(super) async fn prepare_single_run(&mut self) -> Result<(), ReadError> {
         self.journal.forget_rejection();
-        self.source.takes_turns = false;
+        self.source.is_single_run = true;
         self.source.open().await
     }
 

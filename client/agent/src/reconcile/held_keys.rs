@@ -1,16 +1,18 @@
-//! Keeps the versions of an encryption certificate installed that the cluster has lost.
+//! Keeps the versions of an encryption certificate installed that the cluster lacks and data may need.
+//!
+//! The agent cannot see when its service encrypts. So it marks the version in use whenever no majority confirms that version.
 
 use std::path::{Path, PathBuf};
 
 use holdfast_client::{
-    Secret,
+    Key, Report, ReportItem, Secret, Subject,
     certificates::{
         CertificateChain, CertificateName, CertificatePart, KeyedCertificate, keystore,
     },
-    guarded_fs,
-    last_good::{HeldKey, HeldKeys},
+    default_instance, guarded_fs,
+    last_good::{HeldKey, HeldKeys, KeyMarks},
 };
-use holdfast_model::lost_key::KeyId;
+use holdfast_model::{certificate::DECRYPTS_ITEM, lost_key::KeyId};
 use holdfast_os::{Access, Owner};
 
 use super::Context;
@@ -30,6 +32,9 @@ pub(super) struct HeldVersions {
     pub(super) has_retired: bool,
     /// How many were lost at the last [`Self::take_change`].
     lost_before: usize,
+    /// The version for which the service encrypts.
+    in_use: Option<KeyId>,
+    has_announced: bool,
 }
 
 /// An installed keystore that has another password than the present one.
@@ -45,6 +50,8 @@ impl HeldVersions {
             keys: None,
             has_retired: false,
             lost_before: 0,
+            in_use: None,
+            has_announced: false,
         }
     }
 
@@ -74,14 +81,45 @@ impl HeldVersions {
         let is_encryption = settings.is_ok_and(|it| it.is_some_and(is_for_encryption));
         if self.keys.is_none() {
             self.keys = self.open(&name, record, &values, is_encryption).await;
+            if let Some((keys, id)) = self.keys.as_ref().zip(overtaken(&name, record, &values)) {
+                keys.marks().set(&id).await;
+            }
         }
+        self.in_use = in_use(&name, &values).filter(|_| is_encryption);
         if let Some(keys) = &mut self.keys {
             let current = is_encryption.then(|| versions(&name, &values));
             keys.remember(current.unwrap_or_default()).await;
+            if let Some(id) = self.in_use.as_ref().filter(|_| !values.is_confirmed) {
+                keys.marks().set(id).await;
+            }
         }
         self.review(feed).await;
         values.lost_keys = self.lost();
         values
+    }
+
+    /// Tells the cluster of this set before it first installs an encryption key.
+    pub(super) async fn announce(&mut self, record: &Record) {
+        if self.in_use.is_some() && record.installed.is_none() && !self.has_announced {
+            self.has_announced = true;
+            let Context {
+                settings,
+                mirrors,
+                place,
+                ..
+            } = &self.context;
+            let prefix = settings.prefixes.first().map_or("", String::as_str);
+            let subject = Subject::set(settings.name.to_string(), prefix);
+            let reporter = mirrors
+                .client()
+                .reporter(default_instance(place.node_name()));
+            let mut report = Report::applied(subject, 0);
+            report.items.push(ReportItem {
+                name: DECRYPTS_ITEM.to_owned(),
+                ..ReportItem::default()
+            });
+            reporter.announce(report).await;
+        }
     }
 
     /// Returns whether a version has turned out to be retired.
@@ -89,6 +127,9 @@ impl HeldVersions {
         let Some(keys) = &mut self.keys else {
             return false;
         };
+        if let Some(id) = &self.in_use {
+            update_mark(keys.marks(), id, feed).await;
+        }
         let can_ask = !feed.is_offline() && feed.problem().is_none();
         let has_retired = Box::pin(keys.review(can_ask)).await;
         self.has_retired |= has_retired;
@@ -178,6 +219,43 @@ impl HeldVersions {
                 .to_owned()
         })
     }
+}
+
+async fn update_mark(marks: &KeyMarks, id: &KeyId, feed: &Feed) {
+    if !feed.is_confirmed() {
+        marks.set(id).await;
+    } else if let KeyId::Certificate(name, _) = id
+        && marks.of(&name.prefix()).contains(id)
+        && let Ok(values) = feed.values().await
+        && in_use(name, &values).as_ref() == Some(id)
+    {
+        marks.clear(id).await;
+    }
+}
+
+fn in_use(name: &CertificateName, values: &Values) -> Option<KeyId> {
+    version_at(name, &name.key(CertificatePart::Certificate), values)
+}
+
+/// The installed version, if the cluster has replaced and removed it while the agent was stopped. Its service may have run.
+fn overtaken(name: &CertificateName, record: &Record, values: &Values) -> Option<KeyId> {
+    let installed = &record.installed.as_ref()?.certificate.as_ref()?.fingerprint;
+    let id = KeyId::Certificate(name.clone(), installed.clone());
+    let kept = version_at(
+        name,
+        &name.previous(installed, CertificatePart::Certificate),
+        values,
+    );
+    (in_use(name, values)? != id && kept.is_none()).then_some(id)
+}
+
+fn version_at(name: &CertificateName, key: &Key, values: &Values) -> Option<KeyId> {
+    let pem = values.plain(key.as_str()?).ok()??;
+    let chain = CertificateChain::first_in(pem.as_str()?.as_bytes()).ok()?;
+    Some(KeyId::Certificate(
+        name.clone(),
+        chain.info().fingerprint.clone(),
+    ))
 }
 
 /// The versions whose private keys the values have.

@@ -41,8 +41,8 @@ pub(super) struct Source {
     feed: Option<Feed>,
     newest: Option<Arc<Built>>,
     keys: HeldVersions,
-    /// Whether other nodes may try a new certificate first.
-    pub(super) takes_turns: bool,
+    /// Whether an operator has asked for one run. Then nothing is reported, and no other node tries a certificate first.
+    pub(super) is_single_run: bool,
     /// Whether the cluster lacks the certificate but knows of no deletion, so that its files stay.
     is_missing_undeleted: bool,
     /// The stored definition of the app, if it is not the one that was attached. An error if this release cannot read it.
@@ -68,7 +68,7 @@ impl Source {
             context,
             feed: None,
             newest: None,
-            takes_turns: true,
+            is_single_run: false,
             is_missing_undeleted: false,
             other_definition: None,
             state: FeedState::default(),
@@ -148,6 +148,9 @@ impl Source {
             Ok(values) => Arc::new(self.keys.add_lost(feed, &journal.record, values).await),
             Err(not_ready) => return Some(Self::unavailable(not_ready.to_string())),
         };
+        if !self.is_single_run && values.is_confirmed {
+            self.keys.announce(&journal.record).await;
+        }
         let feed_problem = self.state.reverted.clone().or_else(|| feed.problem());
         self.state.extents = values.extents.clone();
         self.note_definition(&values);
@@ -349,7 +352,7 @@ impl Source {
         settings
             .certificate
             .as_ref()
-            .filter(|_| self.takes_turns)?
+            .filter(|_| !self.is_single_run)?
             .probe
             .as_ref()?;
         let next = built.desired.certificate.as_ref()?;

@@ -179,11 +179,11 @@ impl Feed {
         mirrors.any(|(_, mirror)| mirror.origin() == Origin::Disk)
     }
 
-    /// Whether a quorum has confirmed the values since the agent started. An isolated node cannot do that, and
+    /// Whether a quorum has confirmed the values within the last minute. An isolated node cannot do that, and
     /// cached values do not count.
-    fn is_confirmed(&self) -> bool {
+    pub(crate) fn is_confirmed(&self) -> bool {
         let mut mirrors = self.mirrors.iter();
-        mirrors.all(|(_, mirror)| mirror.is_confirmed())
+        mirrors.all(|(_, mirror)| mirror.is_confirmed()) && self.age() < CONFIRMATION_MAX_AGE
     }
 
     /// Returns values that are at least as new as the mirrors at the call; waits briefly if some are still being transferred.
@@ -295,7 +295,7 @@ impl Feed {
         if since > revision && !(self.mixes_cached && self.is_offline()) {
             return Err(NotReady::DifferentRevisions(since));
         }
-        let is_confirmed = self.is_confirmed() && self.age() < CONFIRMATION_MAX_AGE;
+        let is_confirmed = self.is_confirmed();
         let mut values = Values::new(self.place.clone(), revision, is_confirmed);
         for (place, ((prefix, mirror), view)) in self.mirrors.iter().zip(views).enumerate() {
             values.add(prefix, view, |entry| match self.secret(mirror, entry) {

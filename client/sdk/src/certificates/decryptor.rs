@@ -9,7 +9,7 @@ use super::{
     CertificateChain, CertificateLoadError, CertificateLoader, CertificateName, CertificatesClient,
     KeyedCertificate,
     envelope::{self, EnvelopeError},
-    live::{Live, Version, VersionError, certificate_text},
+    live::{Live, Usage, Version, VersionError, certificate_text},
 };
 use crate::{
     Entry, Key, Mirror, ReadError, Revision, Secret, Value,
@@ -82,7 +82,8 @@ impl CertificatesClient {
 
 impl CertificateLoader<CertificateDecryptor> {
     /// Loads the private keys. Fails if the cluster has no usable ones and the cache neither.
-    pub async fn open(self) -> Result<CertificateDecryptor, CertificateLoadError> {
+    pub async fn open(mut self) -> Result<CertificateDecryptor, CertificateLoadError> {
+        self.source.usage = Usage::Decrypts;
         let (source, name) = (&self.source, self.source.name.clone());
         let (folder, cache_key) = (source.cache.clone(), source.cache_key.clone());
         let versions = |state: &MirrorSnapshot| held_versions(&name, state);
@@ -117,8 +118,14 @@ impl CertificateLoader<CertificateDecryptor> {
 }
 
 impl CertificateDecryptor {
-    /// Decrypts data with the version with which it was encrypted, also an expired one.
+    /// Decrypts data with the version with which it was encrypted, also an expired one. Fails once the cluster has denied the
+    /// certificate to this identity.
     pub async fn open(&self, envelope: &[u8]) -> Result<Secret, DecryptionError> {
+        let mirror = self.live.mirror();
+        if mirror.is_denied() {
+            let message = mirror.problem().unwrap_or_default();
+            return Err(ReadError::Denied { message }.into());
+        }
         match self.open_with_known(envelope) {
             Err(EnvelopeError::NoRecipient { .. }) => {
                 // Another node may have just encrypted it with a new certificate.

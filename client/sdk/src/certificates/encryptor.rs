@@ -1,6 +1,10 @@
 //! Encrypts data with the version of a certificate that the cluster uses.
 
-use std::{fmt, sync::Arc};
+use std::{fmt, sync::Arc, time::Duration};
+
+use holdfast_model::lost_key::KeyId;
+use holdfast_proto::v1;
+use tokio::task::JoinSet;
 
 use super::{
     CertificateChain, CertificateError, CertificateLoadError, CertificateLoader, CertificateName,
@@ -8,7 +12,13 @@ use super::{
     envelope::{Encryptor, EnvelopeError},
     live::{Live, Version, VersionError, certificate_text},
 };
-use crate::{Revision, config::mirror::MirrorSnapshot};
+use crate::{
+    Mirror, Revision,
+    config::{
+        key_marks::{self, KeyMarks},
+        mirror::MirrorSnapshot,
+    },
+};
 
 /// Encrypts data with a certificate, and follows its renewals.
 ///
@@ -23,6 +33,8 @@ pub struct CertificateEncryptor {
     name: CertificateName,
     /// `None`: the certificate was destroyed.
     live: Arc<Live<Option<Encryptor>>>,
+    marks: KeyMarks,
+    _task: Arc<JoinSet<()>>,
 }
 
 impl CertificatesClient {
@@ -48,16 +60,26 @@ impl CertificateLoader<CertificateEncryptor> {
     pub async fn open(self) -> Result<CertificateEncryptor, CertificateLoadError> {
         let certificates = self.source.client.certificates();
         let name = self.source.name.clone();
+        let marks = KeyMarks::open(&self.source.client, self.source.cache.clone()).await;
         let live = Live::open(self.source, Arc::new(build)).await?;
         let trial = live.load().value.as_ref().map(|it| it.seal(&[]));
         match trial {
             None => Err(CertificateLoadError::Missing { name }),
             // The service can do its other work until the renewal arrives.
             Some(Ok(_) | Err(EnvelopeError::Certificate(CertificateError::Expired { .. }))) => {
+                review_marks(&name, live.mirror(), &marks).await;
+                let mut task = JoinSet::new();
+                task.spawn(follow_marks(
+                    name.clone(),
+                    live.mirror().clone(),
+                    marks.clone(),
+                ));
                 Ok(CertificateEncryptor {
                     certificates,
                     name,
                     live: Arc::new(live),
+                    marks,
+                    _task: Arc::new(task),
                 })
             }
             Some(Err(why)) => Err(CertificateLoadError::NotForEncryption {
@@ -85,7 +107,20 @@ impl CertificateEncryptor {
         if mirror.is_reverted() || mirror.is_denied() {
             return self.certificates.encryptor(&self.name).await;
         }
-        let encryptor = self.live.load().value.clone();
+        let is_confirmed = key_marks::is_confirmed(mirror);
+        let state = mirror.snapshot();
+        let mut version = Arc::clone(&self.live.load());
+        // The confirmation is about the mirror, which has a new version while the cache is still being written.
+        if certificate_text(&self.name, &state)
+            .is_ok_and(|(_, written)| written != version.revision)
+            && let Ok(newest) = build(&self.name, &state, None)
+        {
+            version = Arc::new(newest);
+        }
+        if let Some(id) = id_of(&self.name, &version).filter(|_| !is_confirmed) {
+            self.marks.set(&id).await;
+        }
+        let encryptor = version.value.clone();
         encryptor.ok_or_else(|| DecryptionError::Missing(self.name.clone()))
     }
 }
@@ -97,6 +132,33 @@ impl fmt::Debug for CertificateEncryptor {
             .field("version", &self.live.load().certificates)
             .finish_non_exhaustive()
     }
+}
+
+async fn follow_marks(name: CertificateName, mirror: Mirror, marks: KeyMarks) {
+    loop {
+        tokio::time::sleep(REVIEW_INTERVAL).await;
+        review_marks(&name, &mirror, &marks).await;
+    }
+}
+
+/// Ends the mark of the version in use, and tells the cluster of the others. Nobody else may know that data needs them.
+async fn review_marks(name: &CertificateName, mirror: &Mirror, marks: &KeyMarks) {
+    for id in marks.of(&name.prefix()) {
+        if !key_marks::is_confirmed(mirror) {
+            return;
+        }
+        let in_use = build(name, &mirror.snapshot(), None).ok();
+        if in_use.and_then(|it| id_of(name, &it)).as_ref() == Some(&id) {
+            marks.clear(&id).await;
+        } else if let Err(error) = marks.offer(&id, v1::OfferKeyRequest::default()).await {
+            tracing::debug!(%error, "cannot find out whether {id} was retired");
+        }
+    }
+}
+
+fn id_of<T>(name: &CertificateName, version: &Version<T>) -> Option<KeyId> {
+    let fingerprint = version.certificates.first()?.fingerprint.clone();
+    Some(KeyId::Certificate(name.clone(), fingerprint))
 }
 
 /// Even a missing certificate replaces the one in use, because nobody could decrypt what that encrypts.
@@ -116,3 +178,5 @@ fn build(
         revision,
     })
 }
+
+const REVIEW_INTERVAL: Duration = Duration::from_secs(2);

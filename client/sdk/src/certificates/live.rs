@@ -77,9 +77,16 @@ pub(super) struct LiveSource {
     pub(super) cache_key: Option<Secret<[u8; 32]>>,
     pub(super) start: StartPolicy,
     pub(super) reports: bool,
-    /// Whether the retirement of a version has to wait for this process.
-    pub(super) encrypts: bool,
+    pub(super) usage: Usage,
     pub(super) instance: Option<String>,
+}
+
+/// What a process does with a certificate, which tells the cluster when to wait for it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Usage {
+    Tls,
+    Encrypts,
+    Decrypts,
 }
 
 /// How well the cluster can be followed.
@@ -132,12 +139,13 @@ impl<T: Send + Sync + 'static> Live<T> {
         source: LiveSource,
         build: BuildVersion<T>,
     ) -> Result<Self, CertificateLoadError> {
-        let opened = match source.open(source.start, &build).await {
+        let reporter = source.reports.then(|| VersionReporter::new(&source));
+        let opened = match source.open(source.start, &build, reporter.as_ref()).await {
             Err(error) if source.may_use_cache_instead(&error) => {
                 let cached = StartPolicy::CacheThenServer {
                     max_age: Duration::MAX,
                 };
-                match source.open(cached, &build).await {
+                match source.open(cached, &build, None).await {
                     Ok(opened) if !opened.is_withdrawn(&source.client).await => Ok(opened),
                     _ => Err(error),
                 }
@@ -166,14 +174,9 @@ impl<T: Send + Sync + 'static> Live<T> {
             mirror: mirror.clone(),
             kept: kept.clone(),
             shared: Arc::clone(&shared),
-            reporter: source.reports.then(|| {
-                let instance = source
-                    .instance
-                    .unwrap_or_else(|| source.client.default_instance(None));
-                VersionReporter::new(&source.client, &source.prefix, &instance, source.encrypts)
-            }),
+            reporter,
         };
-        if let Some(reporter) = follower.reporter.as_ref().filter(|_| source.encrypts) {
+        if let Some(reporter) = &follower.reporter {
             reporter.announce(&shared, &mirror, kept.as_ref()).await;
         }
         let mut tasks = JoinSet::new();
@@ -243,8 +246,9 @@ impl LiveSource {
         &self,
         start: StartPolicy,
         build: &BuildVersion<T>,
+        reporter: Option<&VersionReporter>,
     ) -> Result<Opened<T>, CertificateLoadError> {
-        let (mirror, kept) = self.mirror(start).await?;
+        let (mirror, kept) = self.mirror(start, reporter).await?;
         let (first, state) = self.first_version(&mirror, build).await?;
         Ok(Opened {
             mirror,
@@ -266,6 +270,7 @@ impl LiveSource {
     async fn mirror(
         &self,
         start: StartPolicy,
+        reporter: Option<&VersionReporter>,
     ) -> Result<(Mirror, Option<KeptMirror>), CertificateLoadError> {
         let reveal = self.reveals.clone();
         let Some(folder) = &self.cache else {
@@ -280,6 +285,7 @@ impl LiveSource {
             .client
             .kept_mirror(&self.prefix, folder)
             .start(start)
+            .announcing(reporter.and_then(VersionReporter::first_report))
             .save_on_request();
         if let Some(reason) = reveal {
             builder = builder.reveal(reason);

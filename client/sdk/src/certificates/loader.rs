@@ -2,7 +2,10 @@
 
 use std::{fmt, marker::PhantomData, path::PathBuf};
 
-use super::{CertificateName, live::LiveSource};
+use super::{
+    CertificateName,
+    live::{LiveSource, Usage},
+};
 use crate::{Client, Secret, StartPolicy};
 
 /// Settings of a [`TlsCertificate`](super::TlsCertificate), of [`TrustedRoots`](super::TrustedRoots), of a
@@ -25,7 +28,7 @@ impl<T> CertificateLoader<T> {
     /// Reports that this process encrypts with the version in use.
     #[cfg(feature = "envelopes")]
     pub(super) fn encrypting(mut self) -> Self {
-        self.source.encrypts = true;
+        self.source.usage = Usage::Encrypts;
         self.source.client = self
             .source
             .client
@@ -49,7 +52,7 @@ impl<T> CertificateLoader<T> {
                 cache_key: None,
                 start: StartPolicy::default(),
                 reports: true,
-                encrypts: false,
+                usage: Usage::Tls,
                 instance: None,
             },
             #[cfg(feature = "hsm")]

@@ -5,6 +5,7 @@
 //!
 //! Invariants:
 //! 1. **Absent does not mean retired.** A version is dropped only if the cluster's history has had it, or a node says so.
+//!    A [marked](super::key_marks) version stays until an administrator has decided.
 //! 2. **A secret is sent only after an administrator has asked for it**; see [`holdfast_model::lost_key`].
 //! 3. **A file that cannot be loaded is never replaced.**
 
@@ -22,18 +23,19 @@ use tokio::time::Instant;
 
 use super::{
     cache::{Cache, CacheError, CacheLocation, SavedState},
+    key_marks::KeyMarks,
     last_good::LastGood,
     mirror::{MirrorSnapshot, RevealedSecret},
 };
 use crate::{
-    Client, Entry, HistoryOptions, Key, MirrorView, MirroredSecret, ReadError, Secret, Value,
-    guarded_fs,
+    Client, Entry, HistoryOptions, MirrorView, MirroredSecret, ReadError, Secret, Value, guarded_fs,
 };
 
 /// The versions of one named key or certificate.
 pub struct HeldKeys {
     client: Client,
     file: LastGood,
+    marks: KeyMarks,
     keys: SharedKeys,
     /// Those that the mirror lacks.
     absent: BTreeSet<KeyId>,
@@ -98,6 +100,7 @@ impl HeldKeys {
         cache_key: Option<Secret<[u8; 32]>>,
         name: &str,
     ) -> Self {
+        let marks = KeyMarks::open(client, folder.clone()).await;
         let file = match folder {
             Some(folder) => {
                 let location = CacheLocation {
@@ -118,6 +121,7 @@ impl HeldKeys {
         let mut this = Self {
             client: client.with_timeout(TIMEOUT),
             file,
+            marks,
             keys: Arc::new(ArcSwap::from_pointee(keys)),
             absent: BTreeSet::new(),
             lost: BTreeSet::new(),
@@ -224,7 +228,7 @@ impl HeldKeys {
                 Ok(KeyFate::Lost | KeyFate::Wanted) => {
                     if self.lost.insert(id.clone()) {
                         tracing::warn!(
-                            "the cluster has lost {id}, which stays here; see `kvctl check`"
+                            "the cluster lacks {id}, which stays here; see `kvctl check`"
                         );
                     }
                 }
@@ -246,13 +250,18 @@ impl HeldKeys {
         Some(format!("{} {UNREADABLE}", path.display()))
     }
 
+    /// The marks that keep retired versions here.
+    pub fn marks(&self) -> &KeyMarks {
+        &self.marks
+    }
+
     pub(crate) fn shared(&self) -> SharedKeys {
         Arc::clone(&self.keys)
     }
 
     async fn fate(&self, id: &KeyId, key: &HeldKey) -> Result<KeyFate, ReadError> {
         // Nodes of earlier releases answer this too.
-        if self.absent.contains(id) {
+        if self.absent.contains(id) && !self.marks.is_set(id).await {
             let source = &key.0.entry;
             let history = self
                 .client
@@ -269,20 +278,19 @@ impl HeldKeys {
                 None => {}
             }
         }
-        match self.offer(id.record(), key, None).await? {
-            KeyFate::Wanted => self.offer(id.record(), key, Some(key.secret())).await,
+        match self.offer(id, key, None).await? {
+            KeyFate::Wanted => self.offer(id, key, Some(key.secret())).await,
             fate => Ok(fate),
         }
     }
 
     async fn offer(
         &self,
-        record: Key,
+        id: &KeyId,
         key: &HeldKey,
         secret: Option<&Secret>,
     ) -> Result<KeyFate, ReadError> {
         let request = v1::OfferKeyRequest {
-            record: record.to_bytes(),
             written: key.0.entry.modified.get(),
             is_derived: key.is_derived(),
             certificate: key.certificate().to_owned(),
@@ -290,12 +298,9 @@ impl HeldKeys {
                 plaintext: secret.expose().clone().into(),
                 ..v1::SecretValue::default()
             }),
+            ..v1::OfferKeyRequest::default()
         };
-        let response = self.client.call(self.client.write_call(), |attempt| {
-            let request = attempt.request(request.clone());
-            async move { attempt.lost_keys().offer(request).await }
-        });
-        Ok(response.await?.message.fate())
+        self.marks.offer(id, request).await
     }
 
     async fn store(&mut self, keys: BTreeMap<KeyId, HeldKey>) {

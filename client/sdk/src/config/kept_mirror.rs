@@ -6,7 +6,7 @@ use tokio::{sync::watch, task::JoinSet};
 
 use crate::{
     CacheError, CacheStatus, Client, Mirror, MirrorOptions, MirrorReveal, ReadError, Reason,
-    Secret, StartPolicy, WatchError,
+    Report, Reporter, Secret, StartPolicy, WatchError,
     config::{
         cache::{
             CacheLocation, CacheQueue, CacheWriter, CachedState, SavedState, ServerRequirements,
@@ -55,6 +55,7 @@ pub struct KeptMirrorBuilder {
     location: CacheLocation,
     start: StartPolicy,
     saves_every_state: bool,
+    announcement: Option<(Reporter, Report)>,
 }
 
 /// Why a [`KeptMirror`] cannot be opened.
@@ -105,6 +106,7 @@ impl Client {
             },
             start: StartPolicy::default(),
             saves_every_state: true,
+            announcement: None,
         }
     }
 }
@@ -143,6 +145,12 @@ impl KeptMirrorBuilder {
         self
     }
 
+    /// Sends this report before the first state is written, so that the cluster knows of each cache with an encryption key.
+    pub(crate) fn announcing(mut self, announcement: Option<(Reporter, Report)>) -> Self {
+        self.announcement = announcement;
+        self
+    }
+
     /// Opens the mirror with the state of the cluster or the cache, according to the policy, and
     /// follows the cluster. Fails if there is neither.
     pub async fn open(self) -> Result<KeptMirror, KeptMirrorError> {
@@ -153,6 +161,7 @@ impl KeptMirrorBuilder {
             location,
             start,
             saves_every_state,
+            announcement,
         } = self;
         let cache = location.open(&client, &prefix).await;
         let cache = Arc::new(cache.map_err(KeptMirrorError::Cache)?);
@@ -169,8 +178,15 @@ impl KeptMirrorBuilder {
             prefix: &prefix,
             options: &options,
         };
+        let announcement = announcement.filter(|_| saved.is_err());
         let started = start.start(&mut source, &client, &cache, saved).await?;
         let Started { mirror, is_kept } = started;
+        if let Some((reporter, report)) = announcement
+            && mirror.is_confirmed()
+            && !mirror.view().is_empty()
+        {
+            reporter.announce(report).await;
+        }
         let may_lack_secrets = client.skips_refused_secrets;
         let mut tasks = JoinSet::new();
         let (requests, pending_requests) = watch::channel(None);
@@ -195,7 +211,11 @@ impl KeptMirrorBuilder {
         }
         let cache = Arc::new(CacheTasks {
             _tasks: tasks,
-            queue: CacheQueue { requests, status },
+            queue: CacheQueue {
+                requests,
+                status,
+                contested: None,
+            },
             from_cache: is_kept,
         });
         Ok(KeptMirror { mirror, cache })

@@ -9,6 +9,7 @@ pub(crate) mod cache;
 pub(crate) mod figment_provider;
 pub(crate) mod held_keys;
 pub(crate) mod kept_mirror;
+pub(crate) mod key_marks;
 pub(crate) mod last_good;
 pub(crate) mod mirror;
 pub(crate) mod overrides;

@@ -10,10 +10,11 @@ use tokio::{task::JoinSet, time::Instant};
 
 use super::{KeyVersions, TransitError, TransitName, report};
 use crate::{
-    Client, Entry, Mirror, MirrorOptions, MirrorReveal, RangeOptions, ReadError, Secret,
-    StartPolicy,
+    Client, Entry, Mirror, MirrorOptions, MirrorReveal, RangeOptions, ReadError, Report, Secret,
+    StartPolicy, Subject,
     config::{
         held_keys::{HeldKeys, SharedKeys},
+        key_marks::{self, KeyMarks},
         mirror::MirrorSnapshot,
     },
 };
@@ -22,7 +23,7 @@ use crate::{
 pub const MAX_PLAINTEXT_BYTES: usize = 4 * 1024 * 1024;
 
 /// All versions of a key. It follows the cluster, and reports which it has. If the cluster loses a version, as
-/// in a restore, that version still decrypts here.
+/// in a restore, that version still decrypts here. So does a retired version with which it has encrypted in an outage.
 ///
 /// Clones share them; updates stop when the last one is dropped.
 #[derive(Clone)]
@@ -32,6 +33,7 @@ pub struct TransitKey {
     mirror: Mirror,
     uses: Uses,
     held: SharedKeys,
+    marks: KeyMarks,
     /// Empty: none.
     derivation_context: Arc<[u8]>,
     _tasks: Arc<JoinSet<()>>,
@@ -93,13 +95,16 @@ impl TransitLoader {
     pub async fn open(self) -> Result<TransitKey, TransitError> {
         let (client, prefix) = (self.client, self.name.prefix());
         let versions = |state: &MirrorSnapshot| report::versions(&self.name, state);
-        let mut keys =
+        let keys =
             HeldKeys::before_mirror(&client, self.cache.clone(), None, &prefix, versions).await;
+        let reporter = self.instance.map(|instance| client.reporter(instance));
+        let has_nothing = Report::applied(Subject::config(&prefix), 0);
         let (mirror, kept) = match self.cache {
             Some(folder) => {
                 let kept = client
                     .kept_mirror(prefix.clone(), folder)
                     .reveal(self.reason)
+                    .announcing(reporter.clone().map(|reporter| (reporter, has_nothing)))
                     .start(self.start);
                 let kept = kept.open().await?;
                 (kept.mirror().clone(), Some(kept))
@@ -114,26 +119,30 @@ impl TransitLoader {
                 (client.mirror_with(prefix.clone(), options).await?, None)
             }
         };
-        keys.remember(versions(&mirror.snapshot())).await;
-        // A version may have been retired while this process was stopped.
-        keys.review(mirror.has_quorum()).await;
         let held = keys.shared();
-        let (uses, mut tasks) = (Uses::default(), JoinSet::new());
-        let reporter = self.instance.map(|instance| client.reporter(instance));
-        tasks.spawn(report::run(
+        let marks = keys.marks().clone();
+        let uses = Uses::default();
+        let from_cache = kept.as_ref().filter(|kept| kept.is_kept());
+        let mut follower = report::Follower {
+            loaded: from_cache.map_or(0, |_| mirror.view().changed()),
+            complete: 0,
             reporter,
-            self.name.clone(),
-            mirror.clone(),
+            name: self.name.clone(),
+            mirror: mirror.clone(),
             kept,
-            Arc::clone(&uses),
+            uses: Arc::clone(&uses),
             keys,
-        ));
+        };
+        follower.start().await;
+        let mut tasks = JoinSet::new();
+        tasks.spawn(follower.run());
         Ok(TransitKey {
             client,
             name: self.name,
             mirror,
             uses,
             held,
+            marks,
             derivation_context: Arc::default(),
             _tasks: Arc::new(tasks),
         })
@@ -170,6 +179,7 @@ impl TransitKey {
         if plaintext.len() > MAX_PLAINTEXT_BYTES {
             return Err(TransitError::TooLarge);
         }
+        let is_confirmed = key_marks::is_confirmed(&self.mirror);
         let mut known = self.known()?;
         if self.mirror.is_reverted() {
             known = self.surviving(&known).await?;
@@ -191,6 +201,10 @@ impl TransitKey {
             )));
         }
         let (version, key) = (known.active, self.secret(known.active).await?);
+        if !is_confirmed {
+            let id = KeyId::Named(self.name.clone(), version, transit::digest(key.expose()));
+            self.marks.set(&id).await;
+        }
         let key = self.for_context(key, known.is_derived)?;
         let sealed = transit::seal(
             &mut OsRandom,

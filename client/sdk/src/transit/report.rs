@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use holdfast_model::{lost_key::KeyId, transit::DECRYPTED_ITEM};
+use holdfast_model::{key_life::MEMORY_ITEM, lost_key::KeyId, transit::DECRYPTED_ITEM};
 use holdfast_seal::transit::digest;
 
 use super::{KeyVersions, TransitName, key::Uses};
@@ -10,44 +10,89 @@ use crate::{
     Entry, KeptMirror, Mirror, Origin, Report, ReportItem, Reporter, Subject, Value,
     config::{
         held_keys::{HeldKey, HeldKeys},
+        key_marks,
         mirror::MirrorSnapshot,
     },
 };
 
-/// Also maintains `keys`, and keeps the cache open. With a cache, a version counts only when it is on the disk.
-pub(super) async fn run(
-    reporter: Option<Reporter>,
-    name: TransitName,
-    mirror: Mirror,
-    kept: Option<KeptMirror>,
-    uses: Uses,
-    mut keys: HeldKeys,
-) {
-    let prefix = name.prefix();
-    let (mut changes, mut held) = (mirror.watch_from(0), 0);
-    let loaded = kept
-        .as_ref()
-        .filter(|kept| kept.is_kept())
-        .map_or(0, |_| mirror.view().changed());
-    loop {
-        let state = mirror.snapshot();
-        keys.remember(versions(&name, &state)).await;
-        if state.is_complete() {
-            held = state.view.changed();
-        }
-        let cache = kept.as_ref().map(KeptMirror::cache_status);
-        let saved = cache
+/// Reports on one key. Also maintains its held versions and their marks, and keeps the cache open.
+pub(super) struct Follower {
+    pub(super) reporter: Option<Reporter>,
+    pub(super) name: TransitName,
+    pub(super) mirror: Mirror,
+    pub(super) kept: Option<KeptMirror>,
+    pub(super) uses: Uses,
+    pub(super) keys: HeldKeys,
+    /// The revision of the cache from which the mirror has started, or 0.
+    pub(super) loaded: u64,
+    /// The newest revision whose secrets have all arrived.
+    pub(super) complete: u64,
+}
+
+impl Follower {
+    /// Does what must not wait, because a short job may end at once.
+    pub(super) async fn start(&mut self) {
+        self.update().await;
+        // A version may have been retired while this process was stopped.
+        self.keys.review(self.mirror.has_quorum()).await;
+        let Some(kept) = &self.kept else {
+            return;
+        };
+        drop(tokio::time::timeout(INTERVAL, kept.until_kept()).await);
+        if let Some(reporter) = self
+            .reporter
             .as_ref()
-            .map_or(held, |cache| cache.revision.max(loaded).min(held));
-        let mut report = if mirror.is_reverted() {
+            .filter(|_| self.mirror.is_confirmed())
+        {
+            reporter.announce(self.report()).await;
+        }
+    }
+
+    pub(super) async fn run(mut self) {
+        let mut changes = self.mirror.watch_from(0);
+        loop {
+            self.update().await;
+            let report = self.report();
+            let is_saving = report.revision < self.complete && report.detail.is_empty();
+            if let Some(reporter) = &self.reporter {
+                reporter.tell(report);
+            }
+            self.keys.review(self.mirror.is_allowed()).await;
+            let wait = if is_saving { SAVE_INTERVAL } else { INTERVAL };
+            if tokio::time::timeout(wait, changes.changed()).await == Ok(false) {
+                return;
+            }
+        }
+    }
+
+    async fn update(&mut self) {
+        let is_confirmed = key_marks::is_confirmed(&self.mirror);
+        let state = self.mirror.snapshot();
+        if let Some(active) = active(&self.name, &state).filter(|_| is_confirmed) {
+            self.keys.marks().clear(&active).await;
+        }
+        self.keys.remember(versions(&self.name, &state)).await;
+        if state.is_complete() {
+            self.complete = state.view.changed();
+        }
+    }
+
+    /// With a cache, a version counts only when it is on the disk.
+    fn report(&self) -> Report {
+        let mirror = &self.mirror;
+        let subject = Subject::config(self.name.prefix());
+        let cache = self.kept.as_ref().map(KeptMirror::cache_status);
+        let mut report = match &cache {
             // Its revision is of another history, and would activate versions that it lacks.
-            Report::rejected(Subject::config(&prefix), 0, 0, "")
-        } else {
-            Report::applied(Subject::config(&prefix), saved)
+            _ if mirror.is_reverted() => Report::rejected(subject, 0, 0, ""),
+            Some(cache) => {
+                Report::applied(subject, cache.revision.max(self.loaded).min(self.complete))
+            }
+            None => Report::applied(subject, self.complete),
         };
         let problem = mirror.problem().or(cache.and_then(|cache| cache.problem));
-        let is_saving = saved < held && problem.is_none();
-        let unreadable = keys
+        let unreadable = self
+            .keys
             .problem()
             .filter(|_| mirror.revision() >= RESTORED_REVISION);
         report.detail = problem.or(unreadable).unwrap_or_default();
@@ -59,16 +104,24 @@ pub(super) async fn run(
             result: day.to_string(),
             failed: false,
         };
-        report.items = uses.lock().iter().map(item).collect();
-        if let Some(reporter) = &reporter {
-            reporter.tell(report);
-        }
-        keys.review(mirror.is_allowed()).await;
-        let wait = if is_saving { SAVE_INTERVAL } else { INTERVAL };
-        if tokio::time::timeout(wait, changes.changed()).await == Ok(false) {
-            return;
-        }
+        report
+            .items
+            .extend(self.kept.is_none().then(|| ReportItem::named(MEMORY_ITEM)));
+        report.items.extend(self.uses.lock().iter().map(item));
+        report
     }
+}
+
+fn active(name: &TransitName, state: &MirrorSnapshot) -> Option<KeyId> {
+    let key =
+        KeyVersions::read(name.clone(), state.view.iter().map(|entry| entry.stored())).ok()?;
+    let entry = state.view.get(name.version_key(key.active).as_bytes())?;
+    let secret = state.secrets.get(entry)?;
+    Some(KeyId::Named(
+        name.clone(),
+        key.active,
+        digest(secret.expose()),
+    ))
 }
 
 /// The versions whose secrets have arrived.

@@ -160,3 +160,25 @@ async fn a_denied_start_does_not_block_the_cache_of_an_allowed_process_for_good(
     assert!(is_marked_denied(folder));
     wait_until("the denial has ended", async || !is_marked_denied(folder)).await;
 }
+
+#[tokio::test]
+async fn the_first_change_after_the_end_of_the_other_process_is_cached_before_its_use() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = node_at(1);
+    let old = open(&node, folder.path()).await;
+    let new = open(&node, folder.path()).await;
+    drop(old);
+    let mut paths = fs::read_dir(folder.path())
+        .unwrap()
+        .map(|it| it.unwrap().path());
+    let lock = paths
+        .find(|path| path.extension().is_some_and(|it| it == "lock"))
+        .unwrap();
+    wait_until("the lock is free or taken over", async || {
+        new.status().cached > 0 || fs::File::open(&lock).unwrap().try_lock().is_ok()
+    })
+    .await;
+    let revision = node.shared.write("shop/name", "v2");
+    assert!(new.wait_for(revision, crate::TIMEOUT).await);
+    assert_eq!(new.status().cached, revision);
+}

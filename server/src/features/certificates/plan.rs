@@ -82,8 +82,8 @@ impl Planner<'_> {
         Ok(Some(change))
     }
 
-    /// Stores a new version. The present version of an encryption certificate stays in use while services do not have the
-    /// new private key.
+    /// Stores a new or an earlier version. The present version of an encryption certificate stays in use while
+    /// services lack its private key.
     fn replace(
         &self,
         name: &CertificateName,
@@ -91,17 +91,8 @@ impl Planner<'_> {
         template: &Template,
     ) -> Result<Change, Status> {
         let mut change = Change::new(self.state, name);
-        let places = [
-            name.key(Part::Certificate),
-            name.previous(fingerprint(certificate), Part::Certificate),
-        ];
-        let mut known = places
-            .iter()
-            .filter_map(|place| stored::chain_in(self.state, place));
-        let is_known = known.any(|chain| chain.info() == certificate.chain().info());
         if template.settings.purpose == Purpose::Encryption
-            && !is_known
-            && activation::is_awaited(self.state, name, self.now)
+            && activation::must_wait(self.state, name, certificate.chain(), self.now)
         {
             self.keep(
                 &mut change,
@@ -110,6 +101,9 @@ impl Planner<'_> {
                 certificate,
             )?;
             put_pair(&mut change, name.next(Part::Certificate), certificate);
+            for part in [Part::Certificate, Part::Key] {
+                change.delete(self.state, name.previous(fingerprint(certificate), part));
+            }
             change.put(name.key(Part::Settings), Value::Json(template.to_json()));
         } else {
             self.use_now(&mut change, name, certificate, template)?;

@@ -24,6 +24,7 @@ use crate::features::certificates::{
     renewal::{self, Renewal},
     stored,
 };
+use crate::features::lost_keys;
 
 /// Runs until the node stops.
 pub(crate) async fn run(context: Arc<NodeContext>, issuers: Commands) {
@@ -159,8 +160,10 @@ impl Progress {
         if stored::settings(state, name)?.issuer.is_some() && has(name.key(Part::Request)) {
             return Some(Step::Sign);
         }
-        matches!(self.renewal, Some(Renewal::Planned { due, .. }) if now >= due)
-            .then_some(Step::Renew)
+        let Renewal::Planned { due, .. } = self.renewal? else {
+            return None;
+        };
+        (now >= due || lost_keys::is_superseded(state, name)).then_some(Step::Renew)
     }
 }
 

@@ -33,7 +33,11 @@ impl LostKeys for LostKeysService {
         context.barrier(deadline).await?;
         let permit = caller.permit_now(context);
         permit.read(&id.range())?;
-        permit.reveal(place.as_bytes(), NOTE)?;
+        // The encryptor of a certificate has only its mark.
+        let is_encryptor = request.is_marked && request.written == 0 && !has_secret;
+        if !is_encryptor {
+            permit.reveal(place.as_bytes(), NOTE)?;
+        }
 
         let offer = Offer {
             context: context.clone(),
@@ -41,10 +45,11 @@ impl LostKeys for LostKeysService {
             holder: caller.author().to_string(),
             id,
             request,
+            may_reveal: !is_encryptor,
         };
-        let (mut fate, change) = on_blocking_thread(move || offer.plan()).await?;
-        if let Some(change) = change {
-            if has_secret && fate == KeyFate::Present {
+        let mut answer = on_blocking_thread(move || offer.plan()).await?;
+        if let Some(change) = answer.change {
+            if has_secret && answer.fate == KeyFate::Present {
                 let entry = Entry::by_caller(caller.who(), action::SECRET_PUT);
                 let entry = entry.target(place.to_bytes()).reason(NOTE.to_owned());
                 context.audit.record(entry).await?;
@@ -56,12 +61,14 @@ impl LostKeys for LostKeysService {
             };
             if change.commit(context, &origin, deadline).await?.is_none() {
                 // Another write came first, so the client has to ask again.
-                fate = KeyFate::Lost;
+                answer.fate = KeyFate::Lost;
+                answer.is_decided = false;
             }
         }
         Ok(Response::new(v1::OfferKeyResponse {
             header: context.header_now(),
-            fate: fate.into(),
+            fate: answer.fate.into(),
+            is_decided: answer.is_decided,
         }))
     }
 }

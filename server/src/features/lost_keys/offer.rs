@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! 1. **A version is retired only on evidence.** No write removes a version, so it is enough that this history once had it.
-//! 2. **A returned version never encrypts, and replaces none.**
+//! 2. **A returned version never encrypts, and replaces none.** If it was lost, a fresh version follows it.
 
 use std::sync::Arc;
 
@@ -12,9 +12,9 @@ use holdfast_kernel::{
     status::{Reason, invalid},
 };
 use holdfast_model::{
-    certificate::CertificatePart::Certificate,
+    certificate::{CertificateName, CertificatePart::Certificate},
+    key_life::{Absence, Fate, LastLoss},
     lost_key::{KeyId, LossState, LostKey},
-    transit::{KeyVersions, active_value},
 };
 use holdfast_pki::CertificateChain;
 use holdfast_proto::{
@@ -22,12 +22,12 @@ use holdfast_proto::{
     revert::ACCEPTED_KEY,
     v1::{self, KeyFate},
 };
-use holdfast_seal::{OsRandom, SecretBytes, SymmetricKey, transit::digest};
+use holdfast_seal::{SecretBytes, transit::digest};
 use tonic::Status;
 
 use super::{check_return, is_present, open_records, record};
 use crate::features::{
-    certificates::{change::Change, history::History},
+    certificates::{change::Change, history::History, stored},
     transit,
 };
 
@@ -38,63 +38,113 @@ pub(super) struct Offer {
     pub(super) holder: String,
     pub(super) id: KeyId,
     pub(super) request: v1::OfferKeyRequest,
+    /// A client that may only encrypt cannot make up a version: it reports only those that the history has.
+    pub(super) may_reveal: bool,
+}
+
+pub(super) struct Answer {
+    pub(super) fate: KeyFate,
+    /// Whether the client's mark has served its purpose.
+    pub(super) is_decided: bool,
+    /// What must be written first.
+    pub(super) change: Option<Change>,
 }
 
 impl Offer {
-    /// The answer, and what must be written first. May read the disk.
-    pub(super) fn plan(&self) -> Result<(KeyFate, Option<Change>), Status> {
-        let (state, id) = (&self.state, &self.id);
-        let known = record(state, id);
-        if is_present(&self.context.keys, state, id)? {
-            let open = known.filter(LostKey::is_open);
-            return Ok((
-                KeyFate::Present,
-                open.map(|lost| self.change(lost, LossState::Returned)),
-            ));
+    /// May read the disk.
+    pub(super) fn plan(&self) -> Result<Answer, Status> {
+        let known = record(&self.state, &self.id);
+        if is_present(&self.context.keys, &self.state, &self.id)? {
+            return Ok(Answer {
+                fate: KeyFate::Present,
+                is_decided: known.is_some(),
+                change: (known.filter(LostKey::is_open))
+                    .map(|lost| self.change(lost, LossState::Returned)),
+            });
         }
-        let lost = match known {
-            Some(lost) if lost.is_open() => lost,
-            None if !self.is_in_history()? && !self.was_pruned() => {
-                return Ok((KeyFate::Lost, Some(self.record_loss()?)));
-            }
-            _ => return Ok((KeyFate::Retired, None)),
+        let is_in_history = self.is_in_history()?;
+        let absence = Absence {
+            record: known.as_ref().map(|lost| lost.state),
+            was_retired: is_in_history || self.was_pruned(),
+            is_marked: self.request.is_marked,
         };
-        if lost.state != LossState::Wanted || check_return(state, id, &lost).is_err() {
-            return Ok((KeyFate::Lost, None));
-        }
-        Ok(match &self.request.secret {
-            Some(secret) => (
+        let returning = known.filter(|lost| check_return(&self.state, &self.id, lost).is_ok());
+        let (fate, change) = match (absence.fate(), returning, &self.request.secret) {
+            (Fate::Delete, ..) => (KeyFate::Retired, None),
+            (Fate::Report, ..) if self.may_reveal || is_in_history => {
+                (KeyFate::Lost, Some(self.record_loss(absence.was_retired)?))
+            }
+            (Fate::Return, Some(lost), Some(secret)) => (
                 KeyFate::Present,
                 Some(self.take_back(lost, &secret.plaintext)?),
             ),
-            None => (KeyFate::Wanted, None),
+            (Fate::Return, Some(_), None) => (KeyFate::Wanted, None),
+            _ => (KeyFate::Lost, None),
+        };
+        Ok(Answer {
+            fate,
+            is_decided: matches!(fate, KeyFate::Present | KeyFate::Retired),
+            change,
         })
     }
 
-    /// Whether the history has a certificate at any of its places. Clients look at the place that they know.
+    /// Whether the history has the version at the time of the client's copy or later. A newer copy is from a return that the
+    /// cluster has lost since.
     fn is_in_history(&self) -> Result<bool, Status> {
-        let KeyId::Certificate(name, fingerprint) = &self.id else {
-            return Ok(false);
+        let mut revisions = match &self.id {
+            KeyId::Named(name, number, digest) => {
+                let retired = name.retired_key(*number);
+                let is_same = stored::text(&self.state, &retired).as_ref() == Some(digest);
+                Vec::from_iter(is_same.then(|| stored::revision(&self.state, &retired)))
+            }
+            KeyId::Certificate(name, fingerprint) => self.writes(name, fingerprint)?,
         };
+        revisions.push(stored::revision(&self.state, &self.id.record()));
+        let copied = match self.request.written {
+            // The client has the version from a file, or has only a mark.
+            u64::MAX | 0 => 1,
+            written => written,
+        };
+        Ok(revisions.iter().any(|revision| *revision >= copied))
+    }
+
+    /// The revisions that have written a certificate to any of its places. Clients look at the place that they know.
+    fn writes(&self, name: &CertificateName, fingerprint: &str) -> Result<Vec<u64>, Status> {
         let history = History {
             store: self.context.replica.store(),
             state: &self.state,
             keys: &self.context.keys,
         };
-        for place in [
-            name.previous(fingerprint, Certificate),
-            name.key(Certificate),
-            name.next(Certificate),
-        ] {
-            let chains = history.chains(&place)?;
-            if chains
-                .iter()
-                .any(|(_, chain)| chain.info().fingerprint == *fingerprint)
+        let mut chains = history.chains(&name.previous(fingerprint, Certificate))?;
+        chains.extend(history.chains(&name.key(Certificate))?);
+        chains.extend(history.chains(&name.next(Certificate))?);
+        chains.retain(|(_, chain)| chain.info().fingerprint == fingerprint);
+        Ok(chains.iter().map(|(written, _)| written.get()).collect())
+    }
+
+    /// The version in use and the next one, as far as a lost version may have replaced them.
+    fn superseded(&self, name: &CertificateName) -> Result<Vec<String>, Status> {
+        let accepted = self.state.get(ACCEPTED_KEY.as_bytes());
+        let accepted = accepted.map_or(0, |entry| entry.meta.revision.get());
+        let loss = LastLoss {
+            revision: self.state.revision(),
+            lost_before: accepted.max(self.context.generation.revision()),
+        };
+        let mut superseded = Vec::new();
+        for place in [name.key(Certificate), name.next(Certificate)] {
+            if let Some(chain) = stored::chain_in(&self.state, &place)
+                && let fingerprint = &chain.info().fingerprint
+                && !loss.precedes(
+                    self.writes(name, fingerprint)?
+                        .into_iter()
+                        .min()
+                        .unwrap_or(0),
+                )
             {
-                return Ok(true);
+                superseded.push(fingerprint.clone());
             }
         }
-        Ok(false)
+        Ok(superseded)
     }
 
     /// Whether the history of its time was pruned, and none was lost since.
@@ -108,7 +158,7 @@ impl Offer {
     }
 
     /// A client without the right to write must neither fill the store nor use up the numbers of a key.
-    fn record_loss(&self) -> Result<Change, Status> {
+    fn record_loss(&self, retired: bool) -> Result<Change, Status> {
         if open_records(&self.state, &self.id.range()).len() >= MAX_OPEN_RECORDS {
             return Err(Reason::TooMany
                 .status("too many versions are lost; return or discard the others first"));
@@ -123,19 +173,26 @@ impl Offer {
             state: LossState::Lost,
             holder: self.holder.clone(),
             derived: self.request.is_derived,
+            retired,
+            supersedes: Vec::new(),
         };
         Ok(self.change(lost, LossState::Lost))
     }
 
     /// The review of the write checks the secret's length, or that it is the key of the certificate.
-    fn take_back(&self, lost: LostKey, secret: &[u8]) -> Result<Change, Status> {
+    fn take_back(&self, mut lost: LostKey, secret: &[u8]) -> Result<Change, Status> {
+        if let KeyId::Certificate(name, _) = &self.id
+            && !lost.retired
+        {
+            lost.supersedes = self.superseded(name)?;
+        }
         let is_derived = lost.derived;
         let mut change = self.change(lost, LossState::Returned);
         change.put_secret(self.id.place(), SecretBytes::new(secret.to_vec()));
         let is_genuine = match &self.id {
             KeyId::Named(name, number, wanted) => {
                 let key = transit::read(&self.state, name).map_err(invalid)?;
-                rotate_beyond(&mut change, &key, *number, is_derived)?;
+                transit::rotate_beyond(&mut change, &key, *number, is_derived)?;
                 digest(secret) == *wanted
             }
             KeyId::Certificate(name, fingerprint) => {
@@ -159,27 +216,6 @@ impl Offer {
         change.put(self.id.record(), lost.in_state(state));
         change
     }
-}
-
-/// Adds a new version if the returned one would be the active one, or the highest, which the leader activates.
-fn rotate_beyond(
-    change: &mut Change,
-    key: &KeyVersions,
-    returned: u32,
-    is_derived: bool,
-) -> Result<(), Status> {
-    let can_encrypt = key.versions.contains_key(&key.active);
-    if can_encrypt && returned < key.latest() {
-        return Ok(());
-    }
-    let next = key.next_version(0, u64::MAX);
-    let next = next.ok_or_else(|| invalid(format!("{} has no version left", key.name)))?;
-    let secret = SymmetricKey::generate(&mut OsRandom).expose().to_vec();
-    change.put_secret(key.name.version_key(next), SecretBytes::new(secret));
-    if !can_encrypt {
-        change.put(key.name.active_key(), active_value(next, is_derived));
-    }
-    Ok(())
 }
 
 /// For one named key or certificate.

@@ -12,6 +12,7 @@ use holdfast_kernel::{
     keyring::{Keys, envelopes},
 };
 use holdfast_model::{
+    key_life::Version,
     record::require,
     transaction::{Condition, Operation, Transaction},
     transit::{TransitName, active_value},
@@ -20,7 +21,7 @@ use holdfast_proto::{Key, Value, v1::Intent};
 use holdfast_seal::transit::digest;
 use tonic::Status;
 
-use crate::features::certificates::activation;
+use crate::features::holders;
 
 /// Refuses to destroy a version with which someone may still encrypt, unless the whole key is removed.
 pub(super) fn review_destruction(
@@ -38,9 +39,15 @@ pub(super) fn review_destruction(
         return Ok(());
     };
     let allowed = if version < key.active {
-        let have_all_moved_on =
-            activation::do_all_have(review.before, name.prefix(), key.activated, "");
-        require(have_all_moved_on, || {
+        let in_use = Version {
+            since: key.activated,
+            ..Version::default()
+        };
+        let state = review.before;
+        let outdated = holders::find(state, &name.prefix(), state.clock(), |holder| {
+            holder.may_encrypt_with_older(in_use)
+        });
+        require(outdated.is_none(), || {
             format!(
                 "a client may still encrypt with this version; start those that `kvctl fleet {0}` shows as behind, or remove them \
                  with `kvctl fleet forget {0} --identity IDENTITY`",

@@ -144,8 +144,17 @@ async fn a_collision_is_reported_and_both_versions_decrypt_until_one_is_discarde
     served.agent.kill();
 
     restore(&mut cluster, &older).await;
-    operator.ok("transit create billing-data").await;
-    let new = encrypt(&cluster.client().await.unwrap()).await;
+    // Earlier releases leave no gap when they create a key.
+    let client = cluster.client().await.unwrap();
+    let same_number = "holdfast/transit/billing-data/versions/2";
+    client
+        .secrets()
+        .put(same_number, vec![7_u8; 32])
+        .await
+        .unwrap();
+    let name = "billing-data".parse().unwrap();
+    client.transit().activate(&name, "").await.unwrap();
+    let new = encrypt(&client).await;
     served.start().await;
     let finding = until_lost(&operator).await;
     assert!(finding.to_string().contains("collides"), "{finding}");
@@ -242,7 +251,11 @@ async fn an_agent_keeps_and_returns_a_lost_certificate_that_only_its_files_have(
         .await
         .unwrap();
     assert_eq!(decryptor.open(&data).await.unwrap().expose(), b"iban");
-    certificates.retire(&name, fingerprint, "").await.unwrap();
+    // The cluster waits until the agent has installed the fresh version that follows a return.
+    let is_retired = || async { certificates.retire(&name, fingerprint, "").await.ok() };
+    wait::until("the retirement", TIMEOUT, is_retired)
+        .await
+        .unwrap();
     until("the end of the version", || !file.exists()).await;
 }
 

@@ -112,6 +112,15 @@ impl Subject {
     }
 }
 
+impl ReportItem {
+    pub(crate) fn named(name: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            ..Self::default()
+        }
+    }
+}
+
 impl Report {
     /// `revision` is in use.
     pub fn applied(subject: Subject, revision: u64) -> Self {

@@ -106,6 +106,13 @@ impl Reporter {
         }
     }
 
+    /// Sends a report at once, and waits briefly for the answer, because the process may end soon. For holders of keys.
+    #[doc(hidden)]
+    pub async fn announce(&self, report: Report) {
+        self.tell(report);
+        self.sent(ANNOUNCEMENT_TIMEOUT).await;
+    }
+
     /// Stops reporting about a subject. The existing report stays listed and becomes stale; to
     /// delete it, see [`crate::FleetClient::forget`].
     pub fn drop_subject(&self, subject: &Subject) {
@@ -309,3 +316,4 @@ const MAX_DELAY: Duration = Duration::from_millis(300);
 /// Limit for one round of attempts.
 const ROUND_TIMEOUT: Duration = Duration::from_secs(5);
 const BACKOFF: Backoff = Backoff::from_millis(250, 4_000);
+const ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_secs(5);

@@ -2,11 +2,11 @@
 
 use std::time::{Duration, SystemTime};
 
-use holdfast_model::certificate::ENCRYPTS_ITEM;
+use holdfast_model::{certificate::ENCRYPTS_ITEM, key_life::MEMORY_ITEM};
 
-use super::{Shared, Version};
+use super::{LiveSource, Shared, Usage, Version};
 use crate::{
-    Client, KeptMirror, Mirror, Origin, Report, ReportItem, Reporter, Subject,
+    KeptMirror, Mirror, Origin, Report, ReportItem, Reporter, Subject,
     certificates::CertificateInfo,
 };
 
@@ -14,32 +14,50 @@ use crate::{
 pub(super) struct VersionReporter {
     reporter: Reporter,
     subject: Subject,
-    encrypts: bool,
+    usage: Usage,
 }
 
 impl VersionReporter {
-    pub(super) fn new(client: &Client, prefix: &str, instance: &str, encrypts: bool) -> Self {
+    pub(super) fn new(source: &LiveSource) -> Self {
+        let instance = source.instance.clone();
+        let instance = instance.unwrap_or_else(|| source.client.default_instance(None));
         Self {
-            reporter: client.reporter(instance),
-            subject: Subject::config(prefix),
-            encrypts,
+            reporter: source.client.reporter(instance),
+            subject: Subject::config(&source.prefix),
+            usage: source.usage,
         }
     }
 
-    /// Waits until the cluster knows of a cache that it has just filled, because the process may end at once.
+    /// Says that there is a cache without a known version. `None`: the cluster does not wait for this process.
+    pub(super) fn first_report(&self) -> Option<(Reporter, Report)> {
+        let mut report = Report::applied(self.subject.clone(), 0);
+        match self.usage {
+            Usage::Tls => return None,
+            Usage::Encrypts => report.items.push(ReportItem::named(ENCRYPTS_ITEM)),
+            Usage::Decrypts => {}
+        }
+        Some((self.reporter.clone(), report))
+    }
+
+    /// Waits until the cluster knows what the cache has now, because the process may end at once.
     pub(super) async fn announce<T>(
         &self,
         shared: &Shared<T>,
         mirror: &Mirror,
         kept: Option<&KeptMirror>,
     ) {
-        if kept.is_some() && mirror.is_confirmed() {
-            self.tell(shared, mirror, kept);
-            self.reporter.sent(ANNOUNCEMENT_TIMEOUT).await;
+        if self.usage != Usage::Tls && kept.is_some() && mirror.is_confirmed() {
+            self.reporter
+                .announce(self.report(shared, mirror, kept))
+                .await;
         }
     }
 
     pub(super) fn tell<T>(&self, shared: &Shared<T>, mirror: &Mirror, kept: Option<&KeptMirror>) {
+        self.reporter.tell(self.report(shared, mirror, kept));
+    }
+
+    fn report<T>(&self, shared: &Shared<T>, mirror: &Mirror, kept: Option<&KeptMirror>) -> Report {
         let processed = *shared.processed.borrow();
         let subject = self.subject.clone();
         let mut report = match shared.problem.lock().clone() {
@@ -62,10 +80,19 @@ impl VersionReporter {
         let in_use = shared.in_use.load();
         report.items = in_use.certificates.iter().map(certificate_item).collect();
         report.items.extend(shared.uses.lock().iter().map(use_item));
-        if self.encrypts {
+        if self.usage == Usage::Encrypts {
             report.items.extend(encrypts_item(&in_use, kept));
         }
-        self.reporter.tell(report);
+        if self.usage == Usage::Decrypts {
+            // The first is the one in use. The others decrypt also after their end.
+            for older in report.items.iter_mut().skip(1) {
+                older.failed = false;
+            }
+            if kept.is_none() {
+                report.items.insert(0, ReportItem::named(MEMORY_ITEM));
+            }
+        }
+        report
     }
 }
 
@@ -116,5 +143,3 @@ fn bytes(fingerprint: &str) -> Vec<u8> {
     let byte = |at| u8::from_str_radix(fingerprint.get(at..at + 2)?, 16).ok();
     digits.filter_map(byte).collect()
 }
-
-const ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_secs(5);

@@ -44,17 +44,22 @@ impl Cache {
         Ok(())
     }
 
+    /// Fails while another process has it.
+    pub(super) fn lock_if_free(&self) -> Result<(), CacheError> {
+        if self.is_in_use()
+            && let held @ Lock::Held { .. } = try_lock(&self.path)?
+        {
+            *self.lock.lock() = held;
+        }
+        self.check_not_in_use()
+    }
+
     /// Locks a cache that was in use, and returns the state that the other process has left. Fails while that process runs.
     pub(crate) async fn take_over(
         self: &Arc<Self>,
         client: &Client,
     ) -> Result<Option<CachedState>, CacheError> {
-        self.blocking(|cache| {
-            let lock = try_lock(&cache.path)?;
-            *cache.lock.lock() = lock;
-            cache.check_not_in_use()
-        })
-        .await?;
+        self.blocking(Self::lock_if_free).await?;
         // The other process may have changed the key. The caller follows the key regularly, and reports a failure then.
         drop(self.follow_key(client).await);
         Ok(self.load_with_endpoints(client).await.ok())

@@ -30,6 +30,8 @@ pub struct CacheStatus {
 pub(crate) struct CacheQueue {
     pub(crate) requests: watch::Sender<Option<SavedState>>,
     pub(crate) status: Arc<watch::Sender<CacheStatus>>,
+    /// The cache, if another process had it at the start.
+    pub(crate) contested: Option<Arc<Cache>>,
 }
 
 impl CacheQueue {
@@ -40,10 +42,26 @@ impl CacheQueue {
         let mut status = self.status.subscribe();
         // Without a cache, there is no receiver.
         if self.requests.send(Some(request)).is_ok() {
-            let saved =
-                status.wait_for(|status| status.revision == revision || status.problem.is_some());
+            let saved = async {
+                let past = self.past_problem().await;
+                let has_failed =
+                    |status: &CacheStatus| status.problem.is_some() && status.problem != past;
+                drop(
+                    status
+                        .wait_for(|status| status.revision == revision || has_failed(status))
+                        .await,
+                );
+            };
             drop(tokio::time::timeout(SAVE_TIMEOUT, saved).await);
         }
+    }
+
+    /// The writer's report that the cache is in use, if the other process has ended since.
+    async fn past_problem(&self) -> Option<String> {
+        let status = self.status.borrow().clone();
+        let problem = status.problem.filter(|_| status.revision == 0)?;
+        let locked = self.contested.as_ref()?.blocking(Cache::lock_if_free).await;
+        locked.is_ok().then_some(problem)
     }
 }
 
@@ -142,7 +160,10 @@ impl CacheWriter {
 
     /// Waits until no other process has the cache. Returns what that process has left.
     async fn take_over(&mut self, denial: &mut Denial) -> Option<InheritedFile> {
-        while self.cache.is_in_use() {
+        if !self.cache.is_in_use() {
+            return None;
+        }
+        loop {
             let noted = denial.follow(&self.cache, &self.mirror).await;
             match self.cache.take_over(&self.client).await {
                 Ok(left) => {
@@ -156,7 +177,6 @@ impl CacheWriter {
             }
             tokio::time::sleep(TAKEOVER_INTERVAL).await;
         }
-        None
     }
 
     /// Whether the requested state may be older than the file. It is not if the cluster has confirmed it since the takeover,

@@ -345,7 +345,10 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
         }
         shared.note_override_problem(override_watcher.as_ref().and_then(OverrideWatcher::problem));
         let fallback = Fallback::new(&client, location, snapshot.clone());
-        let queue = CacheQueue::default();
+        let queue = CacheQueue {
+            contested: cache.clone().filter(|cache| cache.is_in_use()),
+            ..CacheQueue::default()
+        };
         if let Some(cache) = cache {
             let writer = CacheWriter {
                 serial: cache.newest(),

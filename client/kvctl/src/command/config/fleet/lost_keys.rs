@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use holdfast_client::{
-    Client, Expected, Key, KeyRange, PutOptions, RangeOptions, Revision, WriteError,
+    Capability, Client, Expected, Key, KeyRange, PutOptions, RangeOptions, ReadError, Revision,
+    WriteError,
 };
 use holdfast_model::{
     certificate::CertificateName,
@@ -18,7 +19,8 @@ use crate::{error::CommandError, prompt, session::Session};
 /// Bring back the encryption keys that the cluster has lost and clients still hold
 ///
 /// These are the versions of named keys and encryption certificates that the finding key-lost names, as after a restore.
-/// They return for decryption only, and replace no version.
+/// They return for decryption only, and new data gets a new version. The command first names the identities that will be
+/// able to use them, and asks on a terminal.
 #[derive(Debug, clap::Args)]
 pub(super) struct ReturnKeys {
     /// Only those with this prefix, such as certificates/NAME/ or holdfast/transit/NAME/ [default: all]
@@ -50,7 +52,16 @@ impl ReturnKeys {
     pub(super) async fn run(self, session: &Session) -> Result<(), CommandError> {
         let (client, prefix) = (session.connect().await?, self.keys.unwrap_or_default());
         let (mut wanted, mut problems) = (Vec::new(), Vec::new());
-        for loss in losses(&client, &prefix).await? {
+        let lost = losses(&client, &prefix).await?;
+        for loss in &lost {
+            warn_about_users(session, &client, &loss.id).await;
+        }
+        if let Some(prompt) = session.prompt().filter(|_| !lost.is_empty())
+            && !prompt.confirm("Return these keys?")?
+        {
+            return Err(CommandError::failed("nothing was returned"));
+        }
+        for loss in lost {
             match loss.decide(&client, LossState::Wanted).await {
                 Ok(()) => wanted.push(loss),
                 // The others can still return.
@@ -67,7 +78,7 @@ impl ReturnKeys {
             returned.extend(wanted.extract_if(.., |loss| open.iter().all(|it| it.id != loss.id)));
         }
         problems.extend(wanted.iter().map(|Loss { id, record, .. }| {
-            format!("{id} has not arrived yet; start a client that holds it, such as {}, which then returns it", record.holder)
+            format!("{id} has not arrived yet; start a client that holds it, such as {}, which then returns it, or restore it with `kvctl backup restore FILE --prefix {}`", record.holder, id.prefix())
         }));
         if problems.is_empty() || !returned.is_empty() {
             print(session, &returned, "is back, for decryption only")?;
@@ -108,6 +119,35 @@ impl Loss {
             .await
             .map(drop)
     }
+}
+
+/// A restore has also undone revocations, so a thief may get a key that is newer than the theft.
+async fn warn_about_users(session: &Session, client: &Client, id: &KeyId) {
+    let users = match users(client, id).await {
+        Ok(users) => users.join(", "),
+        Err(error) => format!("identities that cannot be listed ({error})"),
+    };
+    session.output.warn(format_args!(
+        "{id} will be available to {users}; a restore undoes revocations, so repeat those with `kvctl identity revoke`"
+    ));
+}
+
+/// The identities that may reveal a version.
+async fn users(client: &Client, id: &KeyId) -> Result<Vec<String>, ReadError> {
+    let access = client.access();
+    let mut users = Vec::new();
+    for known in access.identities().await? {
+        let place = Some(KeyRange::single(&id.place()));
+        if known.revoked_at.is_none()
+            && access
+                .can(&known.identity, Capability::Reveal, place)
+                .await?
+                .allowed
+        {
+            users.push(known.identity);
+        }
+    }
+    Ok(users)
 }
 
 async fn losses(client: &Client, prefix: &str) -> Result<Vec<Loss>, CommandError> {
