@@ -28,6 +28,7 @@ mod full_disk;
 mod hanging_disks;
 #[cfg(debug_assertions)]
 mod injected_faults;
+mod key_life;
 mod large_requests;
 mod leak_scan;
 mod machines;
