@@ -305,4 +305,4 @@ impl World {
 }
 
 /// Less than the time limit of the first report.
-const QUICK_START: Duration = Duration::from_secs(1);
+const QUICK_START: Duration = Duration::from_secs(4);
