@@ -22,7 +22,6 @@ use holdfast_kernel::{
     feature::Feature,
     health::Survey,
     keyring::envelopes,
-    status::invalid,
 };
 use holdfast_model::{
     cluster_version,
@@ -30,15 +29,13 @@ use holdfast_model::{
     key_life::Version,
     lost_key::KeyId,
     record::{Record, Violation, require},
-    transit::{FOLDER, KEY_BYTES, KeyVersions, TransitName, active_value},
+    transit::{FOLDER, KEY_BYTES, KeyVersions, TransitName},
 };
 use holdfast_proto::{KeyRange, Timestamp, ValueKind};
-use holdfast_seal::{OsRandom, SecretBytes, SymmetricKey};
 use tokio_util::task::TaskTracker;
-use tonic::Status;
 
 pub(crate) use self::retirement::note_destruction;
-use crate::features::{certificates::change::Change, holders};
+use crate::features::holders;
 
 /// Named keys.
 pub(crate) struct Transit;
@@ -145,7 +142,7 @@ async fn run(context: Arc<NodeContext>) {
             for transaction in due(&context.replica.store().view()) {
                 let write = Write::new(Actor::Node(context.author()), transaction);
                 if let Err(failure) = context.write(write, Instant::now() + TIMEOUT).await {
-                    let why = Status::from(failure);
+                    let why = tonic::Status::from(failure);
                     tracing::debug!(
                         why = why.message(),
                         "a version of a named key is not active yet"
@@ -190,27 +187,6 @@ fn findings(state: &State, now: Timestamp) -> Vec<Finding> {
         Some(finding.visible_to(Visibility::Prefix(name.prefix().into())))
     };
     all(state).filter_map(of).collect()
-}
-
-/// Adds a new version if the returned one would be the active one, or the highest, which the leader activates.
-pub(crate) fn rotate_beyond(
-    change: &mut Change,
-    key: &KeyVersions,
-    returned: u32,
-    is_derived: bool,
-) -> Result<(), Status> {
-    let can_encrypt = key.versions.contains_key(&key.active);
-    if can_encrypt && returned < key.latest() {
-        return Ok(());
-    }
-    let next = key.next_version(0, u64::MAX);
-    let next = next.ok_or_else(|| invalid(format!("{} has no version left", key.name)))?;
-    let secret = SymmetricKey::generate(&mut OsRandom).expose().to_vec();
-    change.put_secret(key.name.version_key(next), SecretBytes::new(secret));
-    if !can_encrypt {
-        change.put(key.name.active_key(), active_value(next, is_derived));
-    }
-    Ok(())
 }
 
 /// The names of all keys.

@@ -9,12 +9,19 @@ use holdfast_client::{
     Client, FleetEntry, Revision,
     transit::{KeyVersions, TransitClient, TransitName},
 };
-use holdfast_model::transit::{DECRYPTED_ITEM, parse_version};
+use holdfast_model::{
+    key_life::{Holder, Version},
+    transit::{DECRYPTED_ITEM, parse_version},
+};
 use serde_json::{Value as Json, json};
 
 use self::data::Data;
 use crate::{
-    command::cluster::backup::undo, convert::time, error::CommandError, prompt, session::Session,
+    command::cluster::backup::undo,
+    convert::{holder::holder, time},
+    error::CommandError,
+    prompt,
+    session::Session,
 };
 
 /// Manage named keys, and encrypt data that every node can decrypt
@@ -186,7 +193,7 @@ async fn waiting(transit: &TransitClient, key: &KeyVersions) -> Option<String> {
     let (version, written, _) = key.pending()?;
     let name = &key.name;
     let holders = transit.holders(name).await.unwrap_or_default();
-    Some(match behind(&holders, written) {
+    Some(match behind(&holders, written, Holder::delays) {
         Some(late) => format!(
             "version {version} waits for {late}; start them, remove them with `kvctl fleet forget {} --identity IDENTITY`, or \
              run `kvctl transit rotate {name} --now`",
@@ -207,7 +214,9 @@ async fn retire(
     let transit = client.transit();
     let (key, holders) = (transit.get(&name).await?, transit.holders(&name).await?);
     let is_older = version.is_some_and(|version| version < key.active);
-    if let Some(late) = behind(&holders, key.activated).filter(|_| is_older) {
+    if let Some(late) =
+        behind(&holders, key.activated, Holder::may_encrypt_with_older).filter(|_| is_older)
+    {
         return Err(CommandError::failed(format!(
             "{late} may still encrypt with an older version than {}; nothing was retired. Start them, or remove them with \
              `kvctl fleet forget {} --identity IDENTITY`",
@@ -273,10 +282,18 @@ async fn announce_backup(
 }
 
 /// The holders that have not reported this revision.
-fn behind(holders: &[FleetEntry], revision: u64) -> Option<String> {
+fn behind(
+    holders: &[FleetEntry],
+    since: u64,
+    is_late: fn(&Holder, Version<'_>) -> bool,
+) -> Option<String> {
+    let version = Version {
+        since,
+        ..Version::default()
+    };
     let late = holders
         .iter()
-        .filter(|holder| holder.report.revision < revision);
+        .filter(|entry| is_late(&holder(entry), version));
     let late = Vec::from_iter(late.map(|it| format!("{} of {}", it.instance, it.identity)));
     (!late.is_empty()).then(|| late.join(", "))
 }

@@ -13,8 +13,9 @@ use holdfast_kernel::{
 };
 use holdfast_model::{
     certificate::{CertificateName, CertificatePart::Certificate},
-    key_life::{Absence, Fate, LastLoss},
+    key_life::{Absence, Fate, LastLoss, revival},
     lost_key::{KeyId, LossState, LostKey},
+    transit::{KeyVersions, active_value},
 };
 use holdfast_pki::CertificateChain;
 use holdfast_proto::{
@@ -22,7 +23,7 @@ use holdfast_proto::{
     revert::ACCEPTED_KEY,
     v1::{self, KeyFate},
 };
-use holdfast_seal::{SecretBytes, transit::digest};
+use holdfast_seal::{OsRandom, SecretBytes, SymmetricKey, transit::digest};
 use tonic::Status;
 
 use super::{check_return, is_present, open_records, record};
@@ -192,7 +193,7 @@ impl Offer {
         let is_genuine = match &self.id {
             KeyId::Named(name, number, wanted) => {
                 let key = transit::read(&self.state, name).map_err(invalid)?;
-                transit::rotate_beyond(&mut change, &key, *number, is_derived)?;
+                rotate_beyond(&mut change, &key, *number, is_derived)?;
                 digest(secret) == *wanted
             }
             KeyId::Certificate(name, fingerprint) => {
@@ -216,6 +217,26 @@ impl Offer {
         change.put(self.id.record(), lost.in_state(state));
         change
     }
+}
+
+/// Adds a new version if the returned one would otherwise encrypt.
+fn rotate_beyond(
+    change: &mut Change,
+    key: &KeyVersions,
+    returned: u32,
+    is_derived: bool,
+) -> Result<(), Status> {
+    if !revival::needs_fresh_version(key, returned) {
+        return Ok(());
+    }
+    let next = key.next_version(0, u64::MAX);
+    let next = next.ok_or_else(|| invalid(format!("{} has no version left", key.name)))?;
+    let secret = SymmetricKey::generate(&mut OsRandom).expose().to_vec();
+    change.put_secret(key.name.version_key(next), SecretBytes::new(secret));
+    if !key.versions.contains_key(&key.active) {
+        change.put(key.name.active_key(), active_value(next, is_derived));
+    }
+    Ok(())
 }
 
 /// For one named key or certificate.

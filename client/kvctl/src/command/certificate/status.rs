@@ -1,18 +1,19 @@
 //! `certificate status`: which nodes have installed a certificate, as their agents report.
 
 use holdfast_client::{
-    Client, FleetEntry, Subject,
+    Client, FleetEntry,
     certificates::{CertificateName, CertificatePurpose, StoredCertificate},
 };
 use holdfast_model::{
     advice::{forget_command, quoted},
-    certificate::{DECRYPTS_ITEM, ENCRYPTS_ITEM},
+    certificate::ENCRYPTS_ITEM,
+    key_life::Version,
 };
 use serde_json::{Value as Json, json};
 
 use super::{missing, parse_name};
 use crate::{
-    convert::{duration, text::hex},
+    convert::{duration, holder::holder, text::hex},
     error::CommandError,
     session::Session,
 };
@@ -182,10 +183,8 @@ fn lacks_next(entry: &FleetEntry, stored: &StoredCertificate) -> bool {
     let (Some(next), Ok(CertificatePurpose::Encryption)) = (&stored.next, purpose) else {
         return false;
     };
-    let report = &entry.report;
-    if let Some(newest) = report.items.iter().find(|it| it.name == DECRYPTS_ITEM) {
-        return hex(&newest.digest) != next.info().fingerprint;
-    }
-    report.subject == Subject::config(stored.name.prefix())
-        && report.revision < stored.modified.get()
+    holder(entry).delays(Version {
+        since: stored.modified.get(),
+        fingerprint: &hex::decode(&next.info().fingerprint).unwrap_or_default(),
+    })
 }
