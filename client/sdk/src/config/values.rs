@@ -84,7 +84,7 @@ impl Client {
         let secrets = existing.entries.iter().filter(|entry| entry.is_secret());
         let secrets = secrets.filter_map(|entry| entry.key.as_str());
         for secret in secrets.filter(|key| !key.contains('@')) {
-            remove_empty_groups(secret, &mut fields);
+            make_room(secret, &mut fields).map_err(invalid)?;
         }
         let is_field = |key: &Key| !key.as_bytes().contains(&b'@') && !fields.contains_key(key);
         let mut transaction = Transaction::new();
@@ -125,21 +125,26 @@ pub(super) fn fields(
     add(prefix, &top, &mut fields)?;
     for (field, value) in not_none {
         let key = format!("{prefix}{field}");
-        remove_empty_groups(&key, &mut fields);
+        make_room(&key, &mut fields)?;
         fields.insert(parse(&key)?, value);
     }
     Ok(fields)
 }
 
-/// Removes the markers of the groups above a key.
-fn remove_empty_groups(key: &str, fields: &mut BTreeMap<Key, Value>) {
+/// Removes the empty groups above a key. Fails if a value is there, which no service could read beside that key.
+fn make_room(key: &str, fields: &mut BTreeMap<Key, Value>) -> Result<(), String> {
     for (end, _) in key.match_indices('/') {
-        if let Ok(group) = parse(&key[..end])
-            && fields.get(&group) == Some(&empty_group())
+        if let Ok(above) = parse(&key[..end])
+            && fields
+                .remove(&above)
+                .is_some_and(|value| value != empty_group())
         {
-            fields.remove(&group);
+            return Err(format!(
+                "{above} would have a value, but {key} is below it; delete that key first"
+            ));
         }
     }
+    Ok(())
 }
 
 /// Tells an empty group from `None`, and keeps an entry of a map whose fields are all `None`.
@@ -217,6 +222,14 @@ mod tests {
             ("shop/tags", Value::from(vec!["a", "b"])),
         ];
         assert_eq!(fields, expected.map(|(key, value)| (key.to_owned(), value)));
+    }
+
+    #[test]
+    fn a_secret_fills_an_empty_group_but_cannot_be_below_a_value() {
+        let mut fields = fields("", &json!({"db": {}, "login": "off"})).unwrap();
+        make_room("db/password", &mut fields).unwrap();
+        assert_eq!(fields.len(), 1);
+        assert!(make_room("login/password", &mut fields).is_err());
     }
 
     #[test]

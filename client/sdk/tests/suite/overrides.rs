@@ -319,3 +319,13 @@ async fn a_service_starts_despite_an_invalid_override() {
     number_is(&config, 42).await;
     assert_eq!(config.status().override_problem, None);
 }
+
+#[tokio::test]
+async fn an_override_spells_names_as_keys_do() {
+    let home = Home::new().await;
+    home.place(Duration::from_secs(600), r#""%2Fapi" = 2"#);
+    let builder = home.client.config::<serde_json::Value>("shop/");
+    let builder = builder.override_authority(*include_bytes!("trust/ca.crt"));
+    let config = builder.override_file(home.file()).open().await.unwrap();
+    wait_until("the override applies", async || config.load()["/api"] == 2).await;
+}

@@ -35,7 +35,7 @@ fn check_names(fields: &Map<String, Json>) -> Result<(), OverrideError> {
     for (name, value) in fields {
         if name.is_empty() || name.contains(['/', '@']) {
             return Err(fields_error(format!(
-                "{name:?} is not a valid field name; use a table for a group of fields"
+                "{name:?} is not a valid field name; use a table for a group of fields, and write %2F for / and %40 for @"
             )));
         }
         if let Json::Object(fields) = value {

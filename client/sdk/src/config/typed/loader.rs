@@ -9,9 +9,9 @@ use std::{
 };
 
 use holdfast_model::{layer::split_name, setting::Clash};
-use holdfast_proto::Key;
+use holdfast_proto::{Key, name::decode_or_keep};
 use serde::de::DeserializeOwned;
-use serde_json::Value as Json;
+use serde_json::{Map, Value as Json};
 
 use super::{
     ConfigError, Loaded,
@@ -47,7 +47,7 @@ impl<T: DeserializeOwned> ConfigLoader<T> {
             });
         }
         let chosen = self.choose(view)?;
-        let overlay = active_override.map(|it| Json::Object(it.tree().clone()));
+        let overlay = active_override.map(|it| with_decoded_names(it.tree()));
         let keys = self.place.ranked(&chosen);
         let (mut settings, clashes) =
             Node::of_layers(self.defaults.as_ref(), keys, overlay.as_ref());
@@ -105,6 +105,15 @@ impl<T: DeserializeOwned> ConfigLoader<T> {
             None => Ok(chosen),
         }
     }
+}
+
+/// An override spells names as keys do.
+fn with_decoded_names(fields: &Map<String, Json>) -> Json {
+    let decoded = fields.iter().map(|(name, value)| {
+        let below = value.as_object().map(with_decoded_names);
+        (decode_or_keep(name), below.unwrap_or_else(|| value.clone()))
+    });
+    decoded.collect()
 }
 
 fn clash_error(clash: &Clash, chosen: &BTreeMap<String, Chosen>) -> ConfigError {
