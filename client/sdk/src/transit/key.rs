@@ -241,12 +241,18 @@ impl TransitKey {
         Ok(Secret::from(plaintext.into_exposed()))
     }
 
-    /// Encrypts again with the active version, so that the older one can be retired.
+    /// Encrypts again with the active version, so that the older one can be retired. Fails while a newer version waits.
     pub async fn rewrap(
         &self,
         ciphertext: &str,
         associated_data: &[u8],
     ) -> Result<String, TransitError> {
+        if let Some((waiting, ..)) = self.known()?.pending() {
+            return Err(TransitError::NotPossible(format!(
+                "nothing was rewrapped, because version {waiting} still waits; see `kvctl transit show {}`",
+                self.name
+            )));
+        }
         let plaintext = self.decrypt(ciphertext, associated_data).await?;
         self.encrypt(plaintext.expose(), associated_data).await
     }

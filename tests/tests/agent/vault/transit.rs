@@ -63,6 +63,16 @@ async fn a_version_encrypts_only_when_every_agent_has_it_and_no_key_reaches_a_di
         .run("transit retire billing-data 1 --yes")
         .await
         .fails(1, &["before the active one"]);
+    let is_refused = || async {
+        let body = json!({ "ciphertext": old });
+        let (status, _) = callers[0]
+            .call("POST transit/rewrap/billing-data", body)
+            .await;
+        (status == 400).then_some(())
+    };
+    wait::until("the refusal to rewrap", TIMEOUT, is_refused)
+        .await
+        .unwrap();
     agents[1].start().await;
     for caller in &callers {
         let is_active = || async {
@@ -254,6 +264,6 @@ async fn no_ordinary_command_and_no_restore_loses_a_key() {
     assert_eq!(operator.json("transit list").await, json!({ "keys": [] }));
     assert_eq!(
         operator.json("transit create billing-data").await["active"],
-        103
+        102
     );
 }

@@ -124,6 +124,7 @@ impl Loss {
 /// A restore has also undone revocations, so a thief may get a key that is newer than the theft.
 async fn warn_about_users(session: &Session, client: &Client, id: &KeyId) {
     let users = match users(client, id).await {
+        Ok(users) if users.is_empty() => "no issued identity".to_owned(),
         Ok(users) => users.join(", "),
         Err(error) => format!("identities that cannot be listed ({error})"),
     };
