@@ -16,7 +16,8 @@ pub(crate) mod overrides;
 mod rate_limit;
 pub(crate) mod rollout;
 pub(crate) mod schema;
-#[cfg(all(test, feature = "figment", feature = "formats"))]
+#[cfg(test)]
+#[cfg(all(feature = "figment", feature = "formats"))]
 #[cfg(all(feature = "schemas", feature = "schema-checks"))]
 mod tests;
 pub(crate) mod typed;
