@@ -13,6 +13,7 @@
 //! | [`Process`] | send a signal to a process that is not a child |
 //! | [`Family`] | find and end all descendants of a process |
 //! | [`StopSignals`], [`ReloadSignal`] | learn that this process is asked to stop, or to reload |
+//! | [`net`] | look up names, connect to any of their addresses, and listen |
 //! | [`local_socket`] | talk to another process of this machine |
 //! | [`BootTime`] | a clock that all processes share, and that nobody sets |
 //!
@@ -32,6 +33,7 @@ mod directory_error;
 #[cfg_attr(windows, path = "windows/files.rs")]
 mod files;
 pub mod guarded_fs;
+pub mod net;
 #[cfg_attr(target_os = "linux", path = "linux/mod.rs")]
 #[cfg_attr(windows, path = "windows/mod.rs")]
 #[cfg_attr(not(any(target_os = "linux", windows)), path = "portable.rs")]
