@@ -6,7 +6,8 @@ use std::{
 };
 
 use holdfast_kernel::identity::authority::host_of;
-use tokio::net::{TcpListener, lookup_host};
+use holdfast_os::net;
+use tokio::net::TcpListener;
 
 /// The address to listen on, from the two that the user may have given.
 pub(crate) fn chosen(listen: Option<&str>, advertise: Option<&str>) -> String {
@@ -20,7 +21,7 @@ pub(crate) fn chosen(listen: Option<&str>, advertise: Option<&str>) -> String {
 
 /// Listens on `address`. The machine's own name means all interfaces if it resolves to loopback here, as it does on Debian.
 pub(crate) async fn bind(address: &str) -> io::Result<TcpListener> {
-    let resolved = Vec::from_iter(lookup_host(address).await?);
+    let resolved = net::look_up(address).await?;
     if resolved.iter().any(|it| is_own_alias(address, it.ip())) {
         TcpListener::bind(everywhere(address)).await
     } else {

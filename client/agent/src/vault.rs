@@ -88,7 +88,8 @@ impl Vault {
         let address = settings.listen;
         let listener = TcpListener::bind(address).await;
         let listener = listener.map_err(|error| {
-            let why = format!("cannot listen on {address}: {error}; change listen in [vault]");
+            let advice = holdfast_os::net::listen_advice(&error);
+            let why = format!("cannot listen on {address}: {error}; {advice} (listen in [vault])");
             CommandError::new(Exit::Failed, why)
         })?;
         let tokens = settings

@@ -42,7 +42,7 @@ pub struct HttpServer {
 
 /// The HTTP port could not be opened.
 #[derive(Debug, thiserror::Error)]
-#[error("the HTTP port {address} cannot be used; choose another with --http")]
+#[error("the HTTP port {address} of --http cannot be used; {}", holdfast_os::net::listen_advice(.source))]
 pub struct HttpError {
     /// The requested address.
     pub address: String,

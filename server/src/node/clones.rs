@@ -9,6 +9,7 @@ use futures::{StreamExt as _, stream::FuturesUnordered};
 use holdfast_kernel::{
     context::instance::Instance, dir::NodeDir, identity::generation, status::Reason,
 };
+use holdfast_os::net;
 use holdfast_proto::{
     generation::SignedGeneration,
     peer::v1::node_client::NodeClient,
@@ -65,24 +66,30 @@ async fn survey(dir: &NodeDir, instance: &Instance) -> Result<Survey, StartError
     nodes.extend(dir.moved_peers()?);
     let mut pending_peers = nodes.iter().filter(|(name, _)| name != own).count();
     let has_peers = pending_peers > 0;
+    if !has_peers {
+        // Its grace begins at once.
+        drop(net::look_up(advertise).await);
+    }
+    let timeout = Instance::CHECK_TIMEOUT * if has_moved { 2 } else { 1 };
     let mut answers = FuturesUnordered::new();
     for (name, address) in &nodes {
         answers.push(async move {
-            (
-                name != own,
-                ask_while_silent(dir, instance, name, address).await,
-            )
+            let asking = ask_while_silent(dir, instance, name, address);
+            let answer = net::timeout_after_look_up(address, timeout, asking).await;
+            (name != own, answer.ok().flatten())
         });
     }
-    let timeout = Instance::CHECK_TIMEOUT * if has_moved { 2 } else { 1 };
-    let (mut deadline, mut other, mut has_answer) = (Instant::now() + timeout, None, false);
+    let (mut grace_end, mut other, mut has_answer) = (None, None, false);
     let mut is_removed = false;
     loop {
         // An ordinary restart does not wait for machines that are off.
-        if !has_moved && (has_answer || pending_peers == 0) {
-            deadline = deadline.min(Instant::now() + GRACE);
-        }
-        let Ok(Some((is_peer, answer))) = timeout_at(deadline, answers.next()).await else {
+        let next = if !has_moved && (has_answer || pending_peers == 0) {
+            let end = *grace_end.get_or_insert(Instant::now() + GRACE);
+            timeout_at(end, answers.next()).await.ok().flatten()
+        } else {
+            answers.next().await
+        };
+        let Some((is_peer, answer)) = next else {
             let is_alone = has_peers && !has_answer;
             return Ok(Survey {
                 other,

@@ -87,11 +87,8 @@ pub enum StartError {
     /// The node key.
     #[error("the node key cannot be opened")]
     NodeKey(#[from] holdfast_kernel::dir::NodeKeyFileError),
-    /// The address is in use, or does not belong to this machine.
-    #[error(
-        "cannot listen on {address}: {source}; stop the process that uses the port, or configure another \
-         address"
-    )]
+    /// The address is in use, does not belong to this machine, or could not be looked up.
+    #[error("cannot listen on {address}: {source}; {}", holdfast_os::net::listen_advice(.source))]
     Listen {
         /// `HOST:PORT`.
         address: String,

@@ -9,6 +9,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use futures::future::join_all;
 use holdfast_core::COMMANDS_VERSION;
 use holdfast_kernel::{
     dir::{
@@ -23,6 +24,7 @@ use holdfast_kernel::{
         },
     },
 };
+use holdfast_os::net;
 use holdfast_proto::{NodeId, NodeName, v1};
 use rustls::ClientConfig;
 use rustls_pki_types::CertificateDer;
@@ -157,10 +159,13 @@ struct Admitted {
 
 /// Tries the token's endpoints in turn, and again while none can be reached.
 async fn ask(options: &JoinOptions, request: v1::JoinRequest) -> Result<Admitted, JoinError> {
+    let endpoints = options.token.endpoints();
+    // All at once, and before the time runs. The attempts report a failure.
+    join_all(endpoints.iter().map(|endpoint| net::look_up(endpoint))).await;
     let deadline = tokio::time::Instant::now() + options.patience;
     loop {
         let mut tried = Vec::new();
-        for endpoint in options.token.endpoints() {
+        for endpoint in endpoints {
             match ask_one(endpoint, &options.token, request.clone(), deadline).await {
                 Ok(admitted) => return Ok(admitted),
                 Err(Failure::Final(error)) => return Err(error.named(&options.name)),

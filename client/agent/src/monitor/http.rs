@@ -20,7 +20,8 @@ use axum::{
     http::StatusCode,
     routing::get,
 };
-use tokio::{net::TcpListener, sync::oneshot};
+use holdfast_os::net;
+use tokio::sync::oneshot;
 
 use self::metrics::Metrics;
 use super::Health;
@@ -33,7 +34,7 @@ pub(crate) struct HttpServer {
 
 /// Why the HTTP server cannot be started.
 #[derive(Debug, thiserror::Error)]
-#[error("cannot listen on the HTTP address {address}; change listen in [http]")]
+#[error("cannot listen on the HTTP address {address}; {} (listen in [http])", net::listen_advice(.source))]
 pub(crate) struct HttpError {
     address: String,
     source: io::Error,
@@ -51,7 +52,7 @@ impl HttpServer {
             address: settings.listen.clone(),
             source,
         };
-        let listener = TcpListener::bind(&settings.listen).await.map_err(failed)?;
+        let listener = net::listen(&settings.listen).await.map_err(failed)?;
         let address = listener.local_addr().map_err(failed)?;
         let (stop, stopped) = oneshot::channel();
         let router = router(health, mirrors, services);

@@ -4,8 +4,7 @@
 
 use std::io;
 
-use holdfast_os::local_socket::Claim;
-use tokio::net::TcpListener;
+use holdfast_os::{local_socket::Claim, net};
 
 use crate::{error::chain, settings::Settings, socket::SocketError};
 
@@ -26,13 +25,14 @@ pub(super) async fn problems(settings: &Settings) -> Vec<String> {
     let (mut problems, mut open, mut reused) = (Vec::new(), Vec::new(), None);
     for (table, address) in listeners(settings) {
         let may_reuse = is_own(port(&address)) && reused.as_ref() != Some(&address);
-        match TcpListener::bind(&address).await {
+        match net::listen(&address).await {
             Ok(listener) => open.push(listener),
             Err(error) if error.kind() == io::ErrorKind::AddrInUse && may_reuse => {
                 reused = Some(address)
             }
             Err(error) => problems.push(format!(
-                "{table}.listen: cannot listen on {address}: {error}; use another address"
+                "{table}.listen: cannot listen on {address}: {error}; {}",
+                net::listen_advice(&error)
             )),
         }
     }

@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use holdfast_core::Member;
+use holdfast_os::net;
 use holdfast_proto::{
     peer::v1::{CheckInstanceRequest, CheckInstanceResponse, node_client::NodeClient},
     v1,
@@ -77,7 +78,7 @@ async fn find_other(
 async fn instance_at(context: &NodeContext, member: &Member, address: &str) -> Option<u64> {
     let mut client = NodeClient::new(context.instance.connect(member.name.as_str(), address)?);
     let asking = client.status(v1::StatusRequest { local: true });
-    let status = tokio::time::timeout(Instance::PROBE_TIMEOUT, asking).await;
+    let status = net::timeout_after_look_up(address, Instance::PROBE_TIMEOUT, asking).await;
     let row = status.ok()?.ok()?.into_inner().members.pop()?;
     let report = row.report.unwrap_or_default();
     // A fenced process only reports why it has stopped.

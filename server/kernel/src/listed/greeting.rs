@@ -7,6 +7,7 @@
 use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 
 use futures::future::join_all;
+use holdfast_os::net;
 use holdfast_seal::{OsRandom, SymmetricKey, transit};
 use serde::{Deserialize, Serialize};
 use tokio::{
@@ -127,10 +128,10 @@ pub async fn ask_others(list: &ReplicaList) -> Answers {
 /// Finds out what is at an address.
 pub async fn ask(list: &ReplicaList, address: &str) -> Answer {
     let challenge = rand::random();
-    let response = match timeout(TIMEOUT, exchange(address, &challenge)).await {
+    let asking = net::connect(address, 0, TIMEOUT, |stream| exchange(stream, &challenge));
+    let response = match net::timeout_after_look_up(address, TIMEOUT, asking).await {
         Ok(Ok(response)) => response,
-        Ok(Err(error)) => return Answer::Silent(error.to_string()),
-        Err(_) => return Answer::Silent(format!("no answer within {TIMEOUT:?}")),
+        Ok(Err(error)) | Err(error) => return Answer::Silent(error.to_string()),
     };
     let Some(sealed) = response.strip_prefix(RESPONSE) else {
         return read_certificate(list, address).await;
@@ -140,8 +141,7 @@ pub async fn ask(list: &ReplicaList, address: &str) -> Answer {
         .map_or(Answer::Stranger, Answer::Replica)
 }
 
-async fn exchange(address: &str, challenge: &Challenge) -> io::Result<Vec<u8>> {
-    let mut stream = TcpStream::connect(address).await?;
+async fn exchange(mut stream: TcpStream, challenge: &Challenge) -> io::Result<Vec<u8>> {
     stream.write_all(&[REQUEST, challenge].concat()).await?;
     let mut response = Vec::new();
     stream.take(MAX_BYTES).read_to_end(&mut response).await?;
@@ -222,7 +222,8 @@ mod tests {
         let (answer, _) = tokio::join!(ask(&other, &address), greet());
         assert_eq!(answer, Answer::Stranger);
 
-        let (recorded, _) = tokio::join!(exchange(&address, &[7; 32]), greet());
+        let stream = TcpStream::connect(&address).await.unwrap();
+        let (recorded, _) = tokio::join!(exchange(stream, &[7; 32]), greet());
         let recorded = recorded.unwrap();
         assert!(!String::from_utf8_lossy(&recorded).contains(&address));
         let replay = async {

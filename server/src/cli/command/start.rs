@@ -1,15 +1,16 @@
 //! What `kvd init --start` and `kvd join --start` have in common.
 
-use std::{error::Error, io, net::TcpListener, path::Path};
+use std::{error::Error, io, path::Path};
 
 use clap::{Arg, Args};
 use holdfast_kernel::{
     dir::{CONFIGURATION, configuration::NodeConfiguration, files::failed},
     identity::JoinToken,
 };
-use holdfast_os::guarded_fs;
+use holdfast_os::{guarded_fs, net};
 use holdfast_proto::{NodeId, NodeName};
 use holdfast_seal::Protector;
+use tokio::runtime::Builder;
 
 use super::Addresses;
 use crate::cli::{
@@ -62,8 +63,10 @@ impl Chosen<'_> {
         let advertise = self.addresses.advertise.as_deref();
         let (listen, advertise) = defaults::addresses(self.listen, advertise, self.token)?;
         // Later, the address would be in the certificate and in the list of members.
-        TcpListener::bind(&listen).map_err(|error| {
-            format!("cannot listen on {listen}: {error}; nothing was written, choose an address with --listen")
+        let runtime = Builder::new_current_thread().enable_all().build()?;
+        runtime.block_on(net::listen(&listen)).map_err(|error| {
+            let advice = net::listen_advice(&error);
+            format!("cannot listen on {listen}: {error}; nothing was written; {advice} (--listen)")
         })?;
         let mut node = NodeConfiguration::new("", "", name, NodeId(0), &listen);
         (node.advertise, node.key_protector) = (advertise, self.addresses.key_protector);

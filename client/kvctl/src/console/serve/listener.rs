@@ -36,7 +36,8 @@ pub(super) async fn bind(settings: &Settings) -> Result<TcpListener, CommandErro
             .listen
             .map_or(format!("port {port}"), |at| at.to_string());
         CommandError::failed(format!(
-            "could not listen on {place}: {error}; change `url` or `listen`"
+            "could not listen on {place}: {error}; {} (`url` or `listen`)",
+            holdfast_os::net::listen_advice(&error)
         ))
     })
 }

@@ -3,6 +3,7 @@
 use std::{collections::HashMap, io, sync::Arc, time::Duration};
 
 use futures::future::select_ok;
+use holdfast_os::net;
 use holdfast_proto::coalescing_writer::CoalescingWriter;
 use holdfast_proto::{NodeId, NodeName};
 use holdfast_raft::{Dial, DialError, PeerNode, Purpose};
@@ -157,24 +158,18 @@ fn connect_to_any(
 #[doc(hidden)]
 pub async fn probe(address: &str, config: Arc<ClientConfig>) -> io::Result<()> {
     let connector = TlsConnector::from(config);
-    match tokio::time::timeout(PROBE_TIMEOUT, open(&connector, address)).await {
-        Ok(opened) => opened.map(drop),
-        Err(_) => Err(io::Error::other(format!(
-            "no answer within {PROBE_TIMEOUT:?}"
-        ))),
-    }
+    let opened = net::timeout_after_look_up(address, PROBE_TIMEOUT, open(&connector, address));
+    opened.await?.map(drop)
 }
 
 async fn open(
     connector: &TlsConnector,
     address: &str,
 ) -> io::Result<CoalescingWriter<TlsStream<TcpStream>>> {
-    let stream = TcpStream::connect(address).await?;
-    stream.set_nodelay(true)?;
     // Required by rustls and ignored: the verifier checks the identity in the certificate.
     let name = ServerName::try_from("holdfast").map_err(io::Error::other)?;
-    connector
-        .connect(name, stream)
+    let handshake = |stream| connector.connect(name.clone(), stream);
+    net::connect(address, 0, PROBE_TIMEOUT, handshake)
         .await
         .map(CoalescingWriter::new)
 }

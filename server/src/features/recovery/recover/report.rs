@@ -30,6 +30,9 @@ impl fmt::Display for Recovery {
                 }
                 Answer::Runs(_) => "answers, and has nothing newer",
                 Answer::Silent => "does not answer",
+                Answer::Unresolved => {
+                    "could not be looked up, and may still run; check the name servers"
+                }
                 _ => "has stopped serving",
             };
             writeln!(

@@ -5,6 +5,7 @@ use holdfast_core::{Role, State};
 use holdfast_kernel::{
     context::instance::Instance, dir::generation::utc, identity::generation, status::Reason,
 };
+use holdfast_os::net;
 use holdfast_proto::{NodeId, peer::v1::node_client::NodeClient, v1};
 
 use super::RecoverError;
@@ -19,6 +20,8 @@ pub(crate) struct Peer {
 
 pub(crate) enum Answer {
     Silent,
+    /// Its name could not be looked up. The name of a lost container is gone too, so this prevents no recovery.
+    Unresolved,
     Runs(Log),
     /// It is fenced, or belongs to an earlier generation.
     Stopped,
@@ -56,6 +59,10 @@ impl Survey {
             });
         }
         let asking = members.into_iter().map(|member| async {
+            if net::look_up(&member.address).await.is_err() {
+                let answer = Answer::Unresolved;
+                return Peer { member, answer };
+            }
             let answer =
                 tokio::time::timeout(Instance::CHECK_TIMEOUT, ask(&member, instance)).await;
             let answer = answer.ok().flatten().unwrap_or(Answer::Silent);
@@ -79,7 +86,7 @@ impl Survey {
                 }
                 Answer::Refuses => return Err(RecoverError::NotMember),
                 Answer::Runs(log) => running.push((member, *log)),
-                Answer::Silent | Answer::Stopped => {}
+                Answer::Silent | Answer::Unresolved | Answer::Stopped => {}
             }
         }
         let ids: Vec<_> = running
