@@ -26,9 +26,13 @@ use std::time::{Duration, SystemTime};
 
 use holdfast_client::{
     Client, Key, Report, ReportItem, Reporter, Secret, Subject, default_instance, escrow::Deposit,
+    jittered,
 };
 use holdfast_model::escrow::folder_of;
-use holdfast_proto::v1::{self, EscrowCheck};
+use holdfast_proto::{
+    Backoff,
+    v1::{self, EscrowCheck},
+};
 use tokio::{sync::watch, task::JoinSet, time::timeout};
 
 pub(crate) use self::program::check as check_program;
@@ -120,7 +124,7 @@ impl Escrow {
             .get()
             .min(self.settings.after_reveal.get());
         let interval = (shortest / 4).clamp(MIN_INTERVAL, MAX_INTERVAL);
-        let (mut logged, mut retry) = (None, MIN_INTERVAL);
+        let (mut logged, mut failures) = (None, 0);
         let mut changes = self.changes.subscribe();
         loop {
             let error = self.round().await.err();
@@ -138,16 +142,13 @@ impl Escrow {
             let pause = match &problem {
                 // The machine may be switched off soon, so the cluster hears of a change at once.
                 _ if is_news && problem.is_some() == self.problem.is_empty() => MIN_INTERVAL,
-                Some(_) => retry,
+                Some(_) => retry_pause(failures),
                 None => interval,
             };
             if is_news {
                 self.problem = problem.clone().unwrap_or_default();
             }
-            retry = match problem {
-                Some(_) => (retry * 2).min(MAX_INTERVAL),
-                None => MIN_INTERVAL,
-            };
+            failures = if problem.is_some() { failures + 1 } else { 0 };
             logged = problem;
             if timeout(pause, changes.changed()).await.is_ok() {
                 self.checked = None;
@@ -355,6 +356,26 @@ impl Escrow {
     }
 }
 
+/// With jitter, because an outage fails the calls of all machines at once.
+fn retry_pause(earlier: u32) -> Duration {
+    jittered(Backoff::new(MIN_INTERVAL, MAX_INTERVAL).pause(earlier))
+}
+
 const CHECK_INTERVAL: Duration = Duration::from_hours(24);
 const MIN_INTERVAL: Duration = Duration::from_millis(250);
 const MAX_INTERVAL: Duration = Duration::from_secs(60);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn machines_that_fail_together_retry_apart() {
+        for failures in 0..40 {
+            let mut pauses = [failures; 200].map(retry_pause);
+            pauses.sort();
+            let [first, .., last] = pauses;
+            assert!(last > first * 3 / 2 && last <= MAX_INTERVAL, "{pauses:?}");
+        }
+    }
+}

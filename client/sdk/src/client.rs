@@ -411,6 +411,7 @@ impl Client {
             attempt_timeout: self.inner.options.attempt_timeout,
             hedge: true,
             transfer: Duration::ZERO,
+            is_budgeted: true,
         }
     }
 

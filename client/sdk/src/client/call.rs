@@ -10,6 +10,9 @@
 //!    [`ClientOptions::hedge_after`](crate::ClientOptions), not by the whole timeout, and only one
 //!    call per period of its [circuit breaker](crate::transport::circuit).
 //! 4. A slow attempt is joined by a second one, not cancelled: repeating it would not be faster.
+//! 5. Hedges and retries have [budgets](crate::transport::budget), except in the renewal of a lease.
+
+mod progress;
 
 use std::{
     any::Any,
@@ -26,13 +29,13 @@ use futures::{
 };
 use tonic::{Response, Status};
 
+use self::progress::Progress;
 use crate::{
     Client,
     error::{Failure, within},
     reason::{self, FailureClass, Reason, describe},
     transport::{
         attempt::Attempt,
-        circuit::jittered,
         header::HasHeader,
         node::{Needs, Node, Route},
         response_meta::{Origin, ResponseMeta},
@@ -53,6 +56,8 @@ pub(crate) struct Call {
     pub(crate) hedge: bool,
     /// How long the request may be on its way before silence means anything.
     pub(crate) transfer: Duration,
+    /// Whether further attempts need a budget.
+    pub(crate) is_budgeted: bool,
 }
 
 impl Call {
@@ -94,18 +99,6 @@ struct AttemptInfo {
 struct AttemptResult<T> {
     info: AttemptInfo,
     result: Result<Response<T>, Status>,
-}
-
-/// The state of a call across its attempts.
-struct Progress {
-    started: Instant,
-    failures: u32,
-    failing_since: Option<Instant>,
-    untrusted: usize,
-    may_be_applied: bool,
-    last: String,
-    /// How much `last` explains.
-    weight: u8,
 }
 
 impl Client {
@@ -189,17 +182,24 @@ impl Client {
                 let other = in_flight.iter().flatten().next();
                 let node = match other {
                     // The leader may refuse at once for as long as it believes that it leads.
-                    None if progress.failures > 0 => nodes.pick(Route::Anywhere, call.needs, None),
+                    None if progress.failures > 0 => {
+                        self.within_budget(&call, &progress, None, || {
+                            nodes.pick(Route::Anywhere, call.needs, None)
+                        })
+                    }
                     None if self.first_node.is_some() => self.first_node.clone(),
                     None => nodes.pick(call.route, call.needs, None),
-                    Some(other) => self.pick_second(&call, other, hedge_after, attempt_timeout),
+                    Some(other) => {
+                        self.pick_second(&call, &progress, other, hedge_after, attempt_timeout)
+                    }
                 };
                 next_attempt_at = match (&node, other) {
                     (Some(_), None) => call.hedge.then_some(now + hedge_after),
                     (Some(_), Some(_)) => None,
-                    (None, _) => Some(now + RECHECK_INTERVAL),
+                    (None, _) => Some(now + ((now - started) / 16).clamp(MIN_RECHECK, MAX_RECHECK)),
                 };
                 if let Some(node) = node {
+                    progress.failed_at = None;
                     let timeout = if call.hedge && other.is_none() {
                         deadline - now
                     } else {
@@ -241,6 +241,9 @@ impl Client {
                     if is_timeout(&status) && info.started_at.elapsed() >= attempt_timeout {
                         attempt_timeout = attempt_timeout.saturating_mul(2);
                     }
+                    // What follows a hedge that was too slow is another hedge.
+                    let is_hedging = is_timeout(&status) && in_flight.iter().any(Option::is_some);
+                    progress.failed_at = (!is_hedging).then(Instant::now);
                     self.record_failure(&mut progress, call.needs, &info, status)?;
                     next_attempt_at = Some(Instant::now() + progress.pause(nodes.len()));
                 }
@@ -252,6 +255,7 @@ impl Client {
     fn pick_second(
         &self,
         call: &Call,
+        progress: &Progress,
         running: &AttemptInfo,
         hedge_after: Duration,
         attempt_timeout: Duration,
@@ -268,10 +272,38 @@ impl Client {
         if !is_responsive && waited >= hedge_after {
             nodes.record_timeout(node, call.needs, *started_at);
         }
-        let other = nodes.pick(call.route, call.needs, Some(node));
+        node.doubt_majority();
         // On the same connection, a second copy of a large request would only slow down the first.
         let may_repeat = is_overdue && call.transfer < self.options().hedge_after;
-        other.or_else(|| may_repeat.then(|| Arc::clone(node)))
+        self.within_budget(call, progress, Some(running), || {
+            let other = nodes.pick(call.route, call.needs, Some(node));
+            other.or_else(|| may_repeat.then(|| Arc::clone(node)))
+        })
+    }
+
+    /// Picks the node for a further attempt if the client can afford it. A failover is free: each node may fail a call once,
+    /// and any call may follow another one that has been answered.
+    fn within_budget(
+        &self,
+        call: &Call,
+        progress: &Progress,
+        running: Option<&AttemptInfo>,
+        pick: impl FnOnce() -> Option<Arc<Node>>,
+    ) -> Option<Arc<Node>> {
+        let nodes = self.nodes();
+        let (budget, since) = match (progress.failed_at, running) {
+            (Some(at), _) if progress.failures as usize >= nodes.len() => (&nodes.retries, at),
+            (None, Some(running)) => (&nodes.hedges, running.started_at),
+            _ => return pick(),
+        };
+        let serves_others = |node: &Arc<Node>| {
+            let is_slow = running.is_some_and(|it| Arc::ptr_eq(&it.node, node));
+            !is_slow && nodes.responded_since(node, call.needs, since)
+        };
+        if !call.is_budgeted || nodes.all().iter().any(serves_others) {
+            return pick();
+        }
+        budget.spend(Instant::now(), pick)
     }
 
     fn complete(
@@ -283,6 +315,8 @@ impl Client {
     ) -> CallResponse<Box<dyn Message>> {
         let node = &attempt.node;
         self.nodes().record_response(node, needs);
+        self.nodes().hedges.record_success();
+        self.nodes().retries.record_success();
         let leader = reason::leader_hint(response.metadata());
         let message = response.into_inner();
         let header = message.header();
@@ -347,6 +381,7 @@ impl Client {
             }
             _ => nodes.record_unreachable(node, started_at),
         }
+        node.doubt_majority();
         progress.may_be_applied |= class == FailureClass::RetryUnknown;
         // A node's own reason says more than a failed connection, and that more than a timeout.
         let weight = if is_timeout(&status) {
@@ -414,46 +449,6 @@ async fn first_done<F: Future>(
     .await
 }
 
-impl Progress {
-    fn new(started: Instant) -> Self {
-        Self {
-            started,
-            failures: 0,
-            failing_since: None,
-            untrusted: 0,
-            may_be_applied: false,
-            last: String::new(),
-            weight: 0,
-        }
-    }
-
-    /// The delay before the next attempt. Zero until every node was tried once, then a part of the outage so far, so
-    /// that a short one is not prolonged.
-    fn pause(&mut self, nodes: usize) -> Duration {
-        let outage = self
-            .failing_since
-            .get_or_insert_with(Instant::now)
-            .elapsed();
-        if (self.failures as usize) < nodes {
-            Duration::ZERO
-        } else {
-            jittered((outage / 4).clamp(MIN_BACKOFF, MAX_BACKOFF))
-        }
-    }
-
-    fn give_up(self, in_flight: bool) -> Failure {
-        let waited = self.started.elapsed();
-        let last = self.last;
-        if self.untrusted > 0 && !self.may_be_applied {
-            Failure::Untrusted { message: last }
-        } else if self.may_be_applied || in_flight {
-            Failure::Unknown { waited, last }
-        } else {
-            Failure::Unreachable { waited, last }
-        }
-    }
-}
-
 /// Whether the server rejects this client's identity or permissions, whatever the request.
 pub(crate) fn is_about_trust(status: &Status) -> bool {
     matches!(
@@ -473,9 +468,8 @@ fn is_timeout(status: &Status) -> bool {
 const CANCEL_GRACE: Duration = Duration::from_millis(50);
 /// With less time left than this, no further attempt is started.
 const MIN_REMAINING: Duration = Duration::from_millis(100);
-/// While there is no node for another attempt.
-const RECHECK_INTERVAL: Duration = Duration::from_millis(50);
+/// While there is no node or no budget for another attempt.
+const MIN_RECHECK: Duration = Duration::from_millis(50);
+const MAX_RECHECK: Duration = Duration::from_millis(500);
 /// At 10 Mbit/s to the leader, and from there to two followers.
 const TIME_PER_BYTE: Duration = Duration::from_nanos(2_400);
-const MIN_BACKOFF: Duration = Duration::from_millis(4);
-const MAX_BACKOFF: Duration = Duration::from_millis(500);

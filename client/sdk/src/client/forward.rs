@@ -102,6 +102,7 @@ impl Client {
             attempt_timeout,
             hedge: !options.waits,
             transfer: Duration::ZERO,
+            is_budgeted: true,
         };
         let answer = self
             .call(call.carrying(message.len()), |attempt| {

@@ -7,6 +7,7 @@ use std::{
 
 use bytes::Bytes;
 use holdfast_proto::{Backoff, Revision, Value, v1};
+use tokio_util::task::AbortOnDropHandle;
 use tonic::{Status, Streaming};
 
 use crate::{
@@ -54,7 +55,7 @@ pub struct Leadership {
 /// Observes the leaders of an election. Created by [`Election::observe`].
 pub struct Observer {
     election: Election,
-    responses: Option<Streaming<v1::LeaderResponse>>,
+    responses: Option<(Streaming<v1::LeaderResponse>, CutOff)>,
     /// The last delivered version; `None` before the first response.
     seen: Option<Option<(Revision, crate::Timestamp)>>,
     failures: u32,
@@ -173,6 +174,9 @@ impl LockResponse for v1::CampaignResponse {
     }
 }
 
+/// Ends when the node of a stream has lost its majority.
+type CutOff = AbortOnDropHandle<()>;
+
 impl Observer {
     /// Waits for the next leader, or a new value of the current one; `None`: there is no leader.
     /// Continues across lost connections. Cancel safe.
@@ -208,22 +212,30 @@ impl Observer {
             let node = node.ok_or_else(ended)?;
             let asked_at = Instant::now();
             let limit = client.options().attempt_timeout;
-            let mut lock = Attempt::isolated(&node, limit).lock();
+            let attempt = Attempt::isolated(&node, limit);
+            let mut lock = attempt.lock();
             let request = v1::LeaderRequest {
                 name: self.election.name.clone(),
             };
             let response = tokio::time::timeout(limit, lock.observe(request)).await;
             let response = response.unwrap_or_else(|_| Err(Status::unavailable("no response")));
             match response {
-                Ok(responses) => self.responses = Some(responses.into_inner()),
+                Ok(responses) => {
+                    let cut_off = tokio::spawn(node.until_cut_off(attempt.channel().channel));
+                    self.responses = Some((responses.into_inner(), CutOff::new(cut_off)));
+                }
                 Err(status) => {
                     nodes.record_unreachable(&node, asked_at);
+                    node.doubt_majority();
                     return Err(status);
                 }
             }
         }
         match &mut self.responses {
-            Some(responses) => responses.message().await?.ok_or_else(ended),
+            Some((responses, cut_off)) => tokio::select! {
+                response = responses.message() => response?.ok_or_else(ended),
+                _ = cut_off => Err(Status::unavailable("the node has no majority")),
+            },
             None => Err(ended()),
         }
     }

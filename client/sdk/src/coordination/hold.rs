@@ -229,6 +229,7 @@ impl QueuedRequest {
             timeout: wait + RESPONSE_TIME,
             hedge: false,
             transfer: Duration::ZERO,
+            is_budgeted: true,
         }
     }
 

@@ -181,6 +181,7 @@ impl Client {
     ) -> Result<Option<Renewed>, Failure> {
         let mut call = self.write_call();
         call.timeout = within;
+        call.is_budgeted = false;
         // Leaves time to ask other nodes before the lease expires. The first attempt goes on meanwhile.
         call.attempt_timeout = call.attempt_timeout.min(ttl / 6).max(MIN_ATTEMPT_TIMEOUT);
         let response = self

@@ -265,7 +265,6 @@ impl Watch {
             };
             match tokio::time::timeout(timeout, connection.next()).await {
                 Ok(Some(received)) => return received,
-                // The program had stopped reading.
                 Ok(None) => self.connection = None,
                 Err(_) => {
                     let why = format!("no response within {timeout:?}");
@@ -461,6 +460,7 @@ impl Watch {
             if !reason::node_is_healthy(&status) {
                 nodes.record_unreachable(node, self.connecting_since);
             }
+            node.doubt_majority();
             node.note_watch_failure(describe(&status));
             tracing::debug!(last, "watch interrupted");
         }

@@ -58,6 +58,11 @@ impl CircuitBreaker {
     /// Records a success and closes the circuit. Returns whether it was open.
     pub(crate) fn record_success(&self, now_ms: u64) -> bool {
         self.succeeded_at_ms.store(now_ms, Relaxed);
+        self.close()
+    }
+
+    /// Returns whether it was open.
+    pub(crate) fn close(&self) -> bool {
         let was_open = self.open_until_ms.load(Relaxed) != 0;
         if was_open {
             self.failures.store(0, Relaxed);
@@ -87,7 +92,11 @@ impl CircuitBreaker {
 
     /// Whether there was a success after `then_ms`.
     pub(crate) fn succeeded_since(&self, then_ms: u64) -> bool {
-        self.succeeded_at_ms.load(Relaxed) > then_ms
+        self.succeeded_at_ms() > then_ms
+    }
+
+    pub(crate) fn succeeded_at_ms(&self) -> u64 {
+        self.succeeded_at_ms.load(Relaxed)
     }
 
     /// When the next probe is allowed; 0: the circuit is closed.
@@ -107,7 +116,7 @@ impl FailureKind {
 }
 
 /// A random duration between half of `pause` and `pause`.
-pub(crate) fn jittered(pause: Duration) -> Duration {
+pub fn jittered(pause: Duration) -> Duration {
     pause.mul_f64(rand::rng().random_range(0.5..1.0))
 }
 

@@ -11,6 +11,7 @@ use std::{
     time::Duration,
 };
 
+use holdfast_os::net;
 use http::Uri;
 use hyper_util::rt::TokioIo;
 use rustls::AlertDescription;
@@ -31,7 +32,8 @@ use crate::{
         connection_pool::{ConnectionPool, Usage},
         credentials::Credentials,
         generation::{Generation, NodeGeneration, OUTDATED},
-        redial::{DialBackoff, Redial, too_slow},
+        node::Link,
+        redial::{DialBackoff, Redial},
         renewal::Renewal,
         silence::{ConnectionSilence, NodeSilence, SILENCE_TIMEOUT},
     },
@@ -74,7 +76,9 @@ impl Dialer {
         let alert = TlsAlert::default();
         let generation = Arc::new(NodeGeneration::new(Arc::clone(&self.generation)));
         let backoff = DialBackoff::default();
+        let link = Arc::<Link>::default();
         let connector = Connector {
+            link: Arc::clone(&link),
             generation: Arc::clone(&generation),
             alert: alert.clone(),
             address: Arc::from(address),
@@ -85,9 +89,9 @@ impl Dialer {
             silence: silence.clone(),
         };
         let channel = move |usage| match usage {
-            Usage::Shared => connector.channel(&endpoint, limit.max(SILENCE_TIMEOUT)),
+            Usage::Shared => connector.channel(&endpoint, usage, limit.max(SILENCE_TIMEOUT)),
             // Its only stream has no other way to leave the node.
-            Usage::Isolated => connector.channel(&endpoint, limit),
+            Usage::Isolated => connector.channel(&endpoint, usage, limit),
         };
         let pool = ConnectionPool::new(self.max_connections, channel)
             .renewed_by(self.renewal.credentials.changes());
@@ -97,6 +101,7 @@ impl Dialer {
             backoff,
             generation: Some(generation),
             silence: Some(silence),
+            link: Some(link),
         })
     }
 }
@@ -108,6 +113,7 @@ pub(crate) struct NodeConnections {
     pub(crate) backoff: DialBackoff,
     pub(crate) generation: Option<Arc<NodeGeneration>>,
     pub(crate) silence: Option<NodeSilence>,
+    pub(crate) link: Option<Arc<Link>>,
 }
 
 /// For channels that someone else has made.
@@ -119,6 +125,7 @@ impl From<ConnectionPool> for NodeConnections {
             backoff: DialBackoff::default(),
             generation: None,
             silence: None,
+            link: None,
         }
     }
 }
@@ -147,6 +154,7 @@ fn server_name(address: &str) -> Option<ServerName<'static>> {
 
 #[derive(Clone)]
 struct Connector {
+    link: Arc<Link>,
     generation: Arc<NodeGeneration>,
     alert: TlsAlert,
     address: Arc<str>,
@@ -159,15 +167,22 @@ struct Connector {
 
 impl Connector {
     /// A channel that connects on first use, and closes a connection that is silent for `limit`.
-    fn channel(&self, endpoint: &Endpoint, limit: Duration) -> Channel {
+    fn channel(&self, endpoint: &Endpoint, usage: Usage, limit: Duration) -> Channel {
         let this = self.clone();
         let redial = Arc::new(Mutex::new(Redial::new(self.backoff.clone())));
         endpoint.connect_with_connector_lazy(tower::service_fn(move |_: Uri| {
             let (this, redial) = (this.clone(), Arc::clone(&redial));
             async move {
                 let dial = || this.clone().handshake();
-                let stream = redial.lock().await.connect(this.timeout, dial).await?;
+                let stream = redial.lock().await.connect(this.timeout, dial).await;
+                let stream =
+                    stream.map_err(|error| net::look_up_failure(&this.address).unwrap_or(error))?;
+                let counted_in = matches!(usage, Usage::Shared).then_some(this.link);
+                if let Some(link) = &counted_in {
+                    link.open.fetch_add(1, Ordering::Relaxed);
+                }
                 io::Result::Ok(TokioIo::new(Connection {
+                    counted_in,
                     stream: CoalescingWriter::new(stream),
                     silence: ConnectionSilence::new(this.silence, limit),
                     alert: this.alert,
@@ -180,16 +195,18 @@ impl Connector {
 
     async fn handshake(self) -> io::Result<TlsStream<TcpStream>> {
         self.credentials.follow_issuer().await;
-        let stream = tokio::time::timeout(self.timeout, TcpStream::connect(&*self.address));
-        let stream = stream.await.map_err(|_| too_slow(self.timeout))??;
-        stream.set_nodelay(true)?;
+        let rotation = self.link.rotation.load(Ordering::Relaxed);
+        net::connect(&self.address, rotation, self.timeout, |it| self.encrypt(it)).await
+    }
+
+    async fn encrypt(&self, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
         // The kernel of a busy node still acknowledges data. If it does not, the path is broken, and a new connection
         // works sooner after the repair than TCP's next retransmission.
         if let Err(error) = holdfast_os::set_tcp_user_timeout(&stream, UNACKNOWLEDGED_TIMEOUT_MS) {
             tracing::debug!(%error, "a broken path is noticed only by its silence");
         }
         let tls = TlsConnector::from(self.credentials.current());
-        tls.connect(self.name, stream).await
+        tls.connect(self.name.clone(), stream).await
     }
 }
 
@@ -201,6 +218,15 @@ struct Connection {
     generation: Arc<NodeGeneration>,
     /// The latest generation that the client knew then.
     opened_in: u64,
+    counted_in: Option<Arc<Link>>,
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        if let Some(link) = &self.counted_in {
+            link.open.fetch_sub(1, Ordering::Relaxed);
+        }
+    }
 }
 
 impl AsyncRead for Connection {

@@ -17,6 +17,7 @@ use std::sync::{
 };
 
 use arc_swap::ArcSwap;
+use tokio::sync::Notify;
 use tonic::transport::Channel;
 
 /// All connections to one node.
@@ -25,6 +26,8 @@ pub(crate) struct ConnectionPool {
     connect: Box<dyn Fn(Usage) -> Channel + Send + Sync>,
     /// Counts the changes of the client's credentials.
     changes: Arc<AtomicU64>,
+    used: AtomicUsize,
+    replaced: Notify,
 }
 
 /// What a connection is for.
@@ -55,6 +58,8 @@ impl ConnectionPool {
             shared: (0..count.max(1)).map(connection).collect(),
             connect: Box::new(connect),
             changes: Arc::default(),
+            used: AtomicUsize::new(1),
+            replaced: Notify::new(),
         }
     }
 
@@ -84,12 +89,39 @@ impl ConnectionPool {
             least_busy.map_or(0, |(index, _)| index)
         });
         self.shared[index].calls.fetch_add(1, Relaxed);
+        self.used.fetch_max(index + 1, Relaxed);
         index
     }
 
     /// Ends a call on a connection.
     pub(crate) fn release(&self, index: usize) {
         self.shared[index].calls.fetch_sub(1, Relaxed);
+    }
+
+    /// How many of the connections have had calls.
+    pub(crate) fn used(&self) -> usize {
+        self.used.load(Relaxed)
+    }
+
+    /// Opens a new connection, and puts it in the place of an old one if it passes a test. Returns whether it has.
+    pub(crate) async fn replace_if<F: Future<Output = bool>>(
+        &self,
+        index: usize,
+        test: impl FnOnce(Channel) -> F,
+    ) -> bool {
+        let changes = self.changes.load(Acquire);
+        let new = (self.connect)(Usage::Shared);
+        let has_passed = test(new.clone()).await;
+        if has_passed {
+            self.shared[index].channel.store(Arc::new((changes, new)));
+            self.replaced.notify_waiters();
+        }
+        has_passed
+    }
+
+    /// Waits for the next replacement, after which long requests should start again.
+    pub(crate) async fn until_replaced(&self) {
+        self.replaced.notified().await;
     }
 
     /// The channel of a connection.

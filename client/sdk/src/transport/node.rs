@@ -5,7 +5,9 @@
 //! need a majority. A partitioned node answers local requests and lets the others time out, so a
 //! local success must not close the second circuit.
 
+mod link;
 mod membership;
+mod routing;
 
 use std::{
     path::Path,
@@ -22,12 +24,14 @@ use parking_lot::Mutex;
 use rand::RngExt as _;
 use tonic::{Status, transport::Channel};
 
+pub(crate) use self::link::Link;
 use self::membership::Membership;
 use crate::{
     ConnectError,
     context::srv_name,
     reason::{self, FailureClass},
     transport::{
+        budget::Budget,
         circuit::{CircuitBreaker, FailureKind},
         connect::{Dialer, NodeConnections, TlsAlert},
         connection_pool::ConnectionPool,
@@ -46,6 +50,9 @@ pub(crate) struct Node {
     backoff: DialBackoff,
     silence: Option<NodeSilence>,
     pub(crate) generation: Option<Arc<NodeGeneration>>,
+    link: Option<Arc<Link>>,
+    /// The member list has this address.
+    advertised: AtomicBool,
     /// At another site than this client.
     distant: AtomicBool,
     /// Its member id; 0: not known yet.
@@ -81,6 +88,8 @@ pub(crate) struct Nodes {
     start: Instant,
     /// By [`Route`].
     latencies: [Latency; 3],
+    pub(crate) hedges: Budget,
+    pub(crate) retries: Budget,
 }
 
 /// Where to send a call.
@@ -112,6 +121,8 @@ impl Node {
             backoff: connections.backoff,
             silence: connections.silence,
             generation: connections.generation,
+            link: connections.link,
+            advertised: AtomicBool::new(false),
             distant: AtomicBool::new(false),
             member: AtomicU64::new(0),
             witness: AtomicBool::new(false),
@@ -125,7 +136,7 @@ impl Node {
         &self.address
     }
 
-    /// For a request that cannot be hedged: fails when the node answers not even pings. The connection stays open.
+    /// For a request that cannot be hedged: fails when the node answers not even pings, or a connection is replaced.
     pub(crate) async fn unless_silent<T>(
         &self,
         request: impl Future<Output = Result<T, Status>>,
@@ -136,6 +147,7 @@ impl Node {
         tokio::select! {
             biased;
             result = request => result,
+            () = self.pool.until_replaced() => Err(Status::cancelled("the node has no majority")),
             limit = silence.exceeded() => Err(Status::unavailable(format!("no response within {limit:?}"))),
         }
     }
@@ -160,7 +172,10 @@ impl Node {
     fn unavailable_reason(&self, since: Instant) -> String {
         match &*self.watch_failure.lock() {
             Some((at, cause)) if *at >= since => format!("{}: {cause}", self.address),
-            _ => format!("{}: no response", self.address),
+            _ => match holdfast_os::net::look_up_failure(&self.address) {
+                Some(error) => error.to_string(),
+                None => format!("{}: no response", self.address),
+            },
         }
     }
 
@@ -257,6 +272,8 @@ impl Nodes {
             members_version: AtomicU64::new(0),
             start: Instant::now(),
             latencies: Default::default(),
+            hedges: Budget::of_hedges(),
+            retries: Budget::of_retries(),
         }
     }
 
@@ -270,54 +287,6 @@ impl Nodes {
 
     pub(crate) fn latency(&self, route: Route) -> &Latency {
         &self.latencies[route as usize]
-    }
-
-    /// Chooses the node for the next attempt, other than `busy`. `None`: there is no other.
-    pub(crate) fn pick(
-        &self,
-        route: Route,
-        needs: Needs,
-        busy: Option<&Arc<Node>>,
-    ) -> Option<Arc<Node>> {
-        let list = self.list.load();
-        if list.is_empty() {
-            return None;
-        }
-        let now = self.now_ms();
-        let is_free = |node: &Arc<Node>| busy.is_none_or(|busy| !Arc::ptr_eq(node, busy));
-
-        if route == Route::Leader {
-            let leader = self.leader.load(Relaxed);
-            let found = list
-                .iter()
-                .find(|node| leader != 0 && node.member.load(Relaxed) == leader)
-                .filter(|node| !node.is_witness());
-            if let Some(node) = found.filter(|node| is_free(node) && node.try_acquire(needs, now)) {
-                return Some(Arc::clone(node));
-            }
-        }
-        let next_index = self.next_index.fetch_add(1, Relaxed) % list.len();
-        let round_robin = || {
-            list[next_index..]
-                .iter()
-                .chain(&list[..next_index])
-                .filter(|n| is_free(n))
-        };
-        let serving = || round_robin().filter(|node| !node.is_witness());
-        let is_preferred =
-            |node: &&Arc<Node>| route == Route::Anywhere || !node.distant.load(Relaxed);
-        serving()
-            .filter(is_preferred)
-            .chain(serving().filter(|node| !is_preferred(node)))
-            .find(|node| node.try_acquire(needs, now))
-            .or_else(|| serving().min_by_key(|node| node.retry_at_ms(needs)))
-            // If only witnesses are known, ask one for the addresses of the other members.
-            .or_else(|| {
-                round_robin()
-                    .next()
-                    .filter(|_| list.iter().all(|node| node.is_witness()))
-            })
-            .cloned()
     }
 
     /// Records a response to a request that needs `needs`, and closes the circuits.
@@ -387,8 +356,9 @@ impl Nodes {
             Some(leader) if leader != 0 => {
                 let before = self.leader.swap(leader, Relaxed);
                 self.term.fetch_max(header.term, Relaxed);
-                // Refresh after the first response and after each change of leader.
-                self.dialer.is_some() && (before != leader || !self.members_known.load(Relaxed))
+                // All clients see a new leader at once, so they ask it only for what they lack.
+                let may_differ = before != leader && !self.has_exact_list(header);
+                self.dialer.is_some() && (may_differ || !self.members_known.load(Relaxed))
             }
             _ if header.term > known => {
                 // The earlier leader may be frozen. The node that has answered forwards writes to the new one.
@@ -398,6 +368,13 @@ impl Nodes {
             _ => false,
         };
         has_old_leader || (has_old_list && self.dialer.is_some())
+    }
+
+    /// Whether the known nodes are just the members of the header's version.
+    fn has_exact_list(&self, header: &v1::Header) -> bool {
+        let known = self.members_version.load(Relaxed);
+        let is_current = known != 0 && known == header.members_version;
+        is_current && self.all().iter().all(|node| node.advertised.load(Relaxed))
     }
 
     /// `None`: the client has no certificate of its own.

@@ -53,7 +53,9 @@ impl<T: Send + 'static> Redial<T> {
                 Some(pending) => pending,
                 none => none.insert(self.backoff.start(dial(), limit.max(SILENCE_TIMEOUT))?),
             };
-            let ended = timeout(limit, pending).await.map_err(|_| too_slow(limit))?;
+            let began = Instant::now();
+            let ended = timeout(limit, pending).await.map_err(|_| too_slow(limit));
+            let ended = ended.inspect_err(|error| self.backoff.record(Some(error), began))?;
             self.pending = None;
             let (result, ended_at) = ended?;
             // The caller may be a much later one than that which started it.
@@ -70,6 +72,17 @@ impl<T: Send + 'static> Redial<T> {
 }
 
 impl DialBackoff {
+    pub(crate) fn has_failed(&self) -> bool {
+        self.0.lock().is_some()
+    }
+
+    pub(crate) fn is_pausing(&self) -> bool {
+        self.0
+            .lock()
+            .as_ref()
+            .is_some_and(|last| Instant::now() < last.retry_at)
+    }
+
     /// Whether the node's machine has refused the last connection, and that answer was still valid at `then`.
     pub(crate) fn is_refused_since(&self, then: std::time::Instant) -> bool {
         self.0.lock().as_ref().is_some_and(|last| {
@@ -112,7 +125,7 @@ impl DialBackoff {
     }
 }
 
-pub(crate) fn too_slow(limit: Duration) -> io::Error {
+fn too_slow(limit: Duration) -> io::Error {
     io::Error::new(
         io::ErrorKind::TimedOut,
         format!("no connection within {limit:?}"),

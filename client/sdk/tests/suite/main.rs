@@ -4,6 +4,7 @@
 
 mod fake;
 
+mod budget;
 mod cache;
 mod circuit;
 mod config;

@@ -18,7 +18,7 @@ use tokio::{
     process::{Child, Command},
 };
 
-use crate::{report, simulation};
+use crate::{compare::process::processor_time, report, simulation};
 
 pub(crate) async fn measure(machines: usize) -> anyhow::Result<()> {
     let mut cluster = Cluster::start().await?;
@@ -93,6 +93,7 @@ pub(crate) async fn measure(machines: usize) -> anyhow::Result<()> {
     cluster.kill(follower);
     call_again(
         "all have called after a follower was killed",
+        &mut cluster,
         &mut simulations,
     )
     .await?;
@@ -109,6 +110,7 @@ pub(crate) async fn measure(machines: usize) -> anyhow::Result<()> {
     cluster.kill(leader);
     call_again(
         "all have called after the leader was killed",
+        &mut cluster,
         &mut simulations,
     )
     .await?;
@@ -169,7 +171,22 @@ async fn audit_report(admin: &Operator, client: &Client) -> anyhow::Result<()> {
 }
 
 /// All at once, which is worse than the minute over which their calls are usually spread.
-async fn call_again(what: &str, simulations: &mut [Child]) -> anyhow::Result<()> {
+async fn call_again(
+    what: &str,
+    cluster: &mut Cluster,
+    simulations: &mut [Child],
+) -> anyhow::Result<()> {
+    let machines = Vec::from_iter(simulations.iter().filter_map(Child::id));
+    let nodes = Vec::from_iter(
+        cluster
+            .running()
+            .into_iter()
+            .map(|node| cluster.process(node).pid()),
+    );
+    let before = [
+        ("machines", &machines, processor_time(&machines)?),
+        ("nodes", &nodes, processor_time(&nodes)?),
+    ];
     let began = Instant::now();
     for simulation in &mut *simulations {
         simulation
@@ -181,6 +198,14 @@ async fn call_again(what: &str, simulations: &mut [Child]) -> anyhow::Result<()>
     }
     try_join_all(simulations.iter_mut().map(next_line)).await?;
     seconds(what, began);
+    for (whose, pids, before) in before {
+        let used = processor_time(pids)? - before;
+        report::add(
+            format!("CPU time of the {whose} for that"),
+            used.as_secs_f64(),
+            "s",
+        );
+    }
     Ok(())
 }
 

@@ -8,6 +8,7 @@ use futures::{StreamExt as _, TryStreamExt as _, future::join_all, stream};
 use holdfast_client::{
     Capability, Client, ClientKey, ClientOptions, Key, Report, Reporter, Secret, Subject,
     identity::{Enrolment, EnrolmentError},
+    jittered,
 };
 use holdfast_proto::{Backoff, v1};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -128,7 +129,7 @@ impl Machine {
         };
         let mut pauses = RETRIES.pauses();
         while self.look().await.is_err() {
-            tokio::time::sleep(pauses()).await;
+            tokio::time::sleep(jittered(pauses())).await;
         }
     }
 

@@ -226,6 +226,7 @@ impl Shared {
             // frozen.
             hedge: false,
             transfer: Duration::ZERO,
+            is_budgeted: true,
         };
         let started = Instant::now();
         let response = self

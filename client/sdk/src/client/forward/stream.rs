@@ -52,6 +52,7 @@ impl Client {
             if !reason::node_is_healthy(&status) {
                 nodes.record_unreachable(&node, asked);
             }
+            node.doubt_majority();
             match class {
                 FailureClass::Untrusted => NotForwarded::Untrusted(last),
                 FailureClass::RetryNotApplied => NotForwarded::Unreachable(last),

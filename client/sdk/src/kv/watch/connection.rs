@@ -53,7 +53,10 @@ impl Connection {
                 )))
             };
             match opened.unwrap_or_else(late) {
-                Ok(responses) => take(responses.into_inner(), queue).await,
+                Ok(responses) => tokio::select! {
+                    () = take(responses.into_inner(), queue) => {}
+                    () = target.pool.until_replaced() => {}
+                },
                 Err(status) => drop(queue.send(Err(status)).await),
             }
         });
@@ -65,7 +68,8 @@ impl Connection {
         }
     }
 
-    /// The next message. `None`: the program had stopped reading, so the watch has to be opened again.
+    /// The next message. `None`: the program had stopped reading or the connection was replaced, so the watch has to be
+    /// opened again.
     pub(super) async fn next(&mut self) -> Option<Result<v1::WatchResponse, Status>> {
         self.responses.recv().await
     }

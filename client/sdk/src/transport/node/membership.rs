@@ -158,6 +158,10 @@ impl Nodes {
                 changed = true;
             }
         }
+        for node in &list {
+            let is_advertised = response.members.iter().any(|m| m.address == node.address);
+            node.advertised.store(is_advertised, Relaxed);
+        }
         let standbys = response.members.iter().filter(|member| member.standby);
         let standbys: Vec<u64> = standbys.map(|member| member.id).collect();
         if membership.standbys != standbys {

@@ -219,3 +219,23 @@ async fn members_are_fetched_after_the_first_response_and_a_leader_change() {
     });
     assert!(!nodes.apply_header(&node, &changed, Some(2)));
 }
+
+#[tokio::test]
+async fn a_new_leader_is_not_asked_for_a_member_list_that_is_known() {
+    let versioned = |term| v1::Header {
+        members_version: 9,
+        ..header(1, term)
+    };
+    for (first, is_asked) in [("a:1", false), ("behind-a-balancer:1", true)] {
+        let nodes = nodes_of_context();
+        nodes.apply_members(&v1::MemberListResponse {
+            header: Some(versioned(5)),
+            leader: 2,
+            ..list(5, 0, &[first, "b:1"])
+        });
+        assert_eq!(
+            nodes.apply_header(&nodes.all()[0], &versioned(6), Some(1)),
+            is_asked
+        );
+    }
+}
