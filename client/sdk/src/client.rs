@@ -13,14 +13,12 @@ mod renewal;
 pub(crate) mod runtime;
 
 use std::{
-    collections::BTreeSet,
     fmt,
     path::{Path, PathBuf},
     sync::{Arc, OnceLock, atomic::AtomicBool},
     time::{Duration, Instant},
 };
 
-use holdfast_model::lost_key::KeyId;
 use holdfast_proto::v1;
 use holdfast_seal::SymmetricKey;
 use parking_lot::Mutex;
@@ -30,6 +28,7 @@ use tonic::transport::Channel;
 use self::{call::Call, discovery::Discovery, earlier_mirrors::EarlierMirrors, outage::Outage};
 use crate::{
     ClientOptions, ConnectError, Context, ReadRouting,
+    config::key_marks::AllMarks,
     context::srv_name,
     transport::{
         connect::Dialer,
@@ -88,7 +87,7 @@ pub(crate) struct Inner {
     announced_at: Mutex<Option<Instant>>,
     earlier_mirrors: EarlierMirrors,
     /// The [marks](crate::config::key_marks) of all handles, whatever caches they have.
-    key_marks: Mutex<BTreeSet<KeyId>>,
+    key_marks: AllMarks,
     outage: Mutex<Option<Outage>>,
     /// Reload and renew the certificate, and resolve `srv:` endpoints until the client is dropped.
     tasks: OnceLock<JoinSet<()>>,
@@ -237,7 +236,7 @@ impl Client {
             refreshing: AtomicBool::new(false),
             announced_at: Mutex::default(),
             earlier_mirrors: EarlierMirrors::default(),
-            key_marks: Mutex::default(),
+            key_marks: AllMarks::default(),
             outage: Mutex::default(),
             tasks: OnceLock::new(),
         }))
@@ -372,7 +371,7 @@ impl Client {
         &self.inner.earlier_mirrors
     }
 
-    pub(crate) fn key_marks(&self) -> &Mutex<BTreeSet<KeyId>> {
+    pub(crate) fn key_marks(&self) -> &AllMarks {
         &self.inner.key_marks
     }
 

@@ -4047,6 +4047,12 @@ pub struct NodeReport {
     /// of an embedded replica: a listed address serves another cluster, or most have not joined
     #[prost(string, tag = "35")]
     pub list_problem: ::prost::alloc::string::String,
+    /// arguments of its start that have no effect, each with advice
+    #[prost(string, repeated, tag = "36")]
+    pub ignored_arguments: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// voters outside its list of addresses that somebody may have to remove
+    #[prost(uint64, repeated, tag = "37")]
+    pub unlisted: ::prost::alloc::vec::Vec<u64>,
 }
 /// A client whose certificate was refused in the last minutes.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -11086,6 +11092,12 @@ pub struct OfferKeyRequest {
     /// the client has encrypted with it while unconfirmed
     #[prost(bool, tag = "6")]
     pub is_marked: bool,
+    /// from the last response since that use; 0: there was none
+    #[prost(uint64, tag = "7")]
+    pub reported: u64,
+    /// the client has used it, but cannot return it
+    #[prost(bool, tag = "8")]
+    pub lacks_secret: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct OfferKeyResponse {
@@ -11096,6 +11108,9 @@ pub struct OfferKeyResponse {
     /// it was returned or discarded, so the client removes its mark
     #[prost(bool, tag = "3")]
     pub is_decided: bool,
+    /// a discard after this revision ends the mark; 0: no record is open
+    #[prost(uint64, tag = "4")]
+    pub reported: u64,
 }
 /// Report of one client instance about one subject: the configuration under a prefix, or a set of files that an
 /// agent creates from it. Never contains values.
@@ -11979,7 +11994,7 @@ pub mod lost_keys_client {
             self
         }
         /// Says what has become of a version, records its loss, and takes it back if an administrator has asked for that.
-        /// Requires `read` on the keys of its owner, and `reveal` on its place among them.
+        /// Requires `read` on the keys of its owner, and `reveal` on its place among them, except from the encryptor of a certificate.
         pub async fn offer(
             &mut self,
             request: impl tonic::IntoRequest<super::OfferKeyRequest>,
@@ -12021,7 +12036,7 @@ pub mod lost_keys_server {
     #[async_trait]
     pub trait LostKeys: std::marker::Send + std::marker::Sync + 'static {
         /// Says what has become of a version, records its loss, and takes it back if an administrator has asked for that.
-        /// Requires `read` on the keys of its owner, and `reveal` on its place among them.
+        /// Requires `read` on the keys of its owner, and `reveal` on its place among them, except from the encryptor of a certificate.
         async fn offer(
             &self,
             request: tonic::Request<super::OfferKeyRequest>,

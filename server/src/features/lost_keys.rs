@@ -2,6 +2,7 @@
 
 mod api;
 mod offer;
+pub(crate) mod superseded;
 
 use std::sync::Arc;
 
@@ -20,7 +21,7 @@ use holdfast_kernel::{
     keyring::{Keys, envelopes},
 };
 use holdfast_model::{
-    certificate::{CertificateName, CertificatePart, CertificatePurpose, CertificateSource},
+    certificate::{CertificateName, CertificatePurpose},
     finding::Severity,
     lost_key::{KeyId, LossState, LostKey},
     record::{Violation, require},
@@ -45,6 +46,12 @@ impl Feature for LostKeys {
             let Some(lost) = record(review.after, &id) else {
                 continue;
             };
+            // The restore of a version records that, and makes nobody destroy it.
+            let is_restored =
+                lost.state == LossState::Returned && review.changed.contains(&id.place());
+            if is_restored && is_present(review.keys, review.after, &id)? {
+                continue;
+            }
             if let Actor::Client(caller) | Actor::Approver { caller, .. } = review.actor {
                 let permit = caller.permit(review.before);
                 permit.write_all(&id.range())?;
@@ -67,62 +74,40 @@ impl Feature for LostKeys {
         // A backup may have brought it back.
         all.filter(|(id, _)| !is_present(keys, state, id).unwrap_or(false))
             .map(|(id, lost)| finding(state, &id, &lost))
-            .chain((stored::names(state).iter()).filter_map(|name| superseded(state, name)))
+            .chain(superseded::findings(state))
             .collect()
     }
-}
-
-/// Whether a version encrypts that a returned one had replaced, and no fresh one waits. The leader then renews the certificate.
-pub(crate) fn is_superseded(state: &State, name: &CertificateName) -> bool {
-    let folder = KeyRange::prefix(format!("{}lost/", name.prefix()));
-    let records = state
-        .range(&folder)
-        .filter_map(|(_, entry)| LostKey::read(&entry.value));
-    let superseded: Vec<_> = records.flat_map(|lost| lost.supersedes).collect();
-    if superseded.is_empty() {
-        return false;
-    }
-    let next = stored::chain_in(state, &name.next(CertificatePart::Certificate));
-    let newest = next.or_else(|| stored::chain(state, name));
-    newest.is_some_and(|chain| superseded.contains(&chain.info().fingerprint))
-}
-
-fn superseded(state: &State, name: &CertificateName) -> Option<Finding> {
-    if !is_superseded(state, name) {
-        return None;
-    }
-    let solution = match stored::settings(state, name)?.source {
-        CertificateSource::Import => format!("kvctl certificate import {name} --file FILE"),
-        _ => format!("kvctl certificate renew {name}"),
-    };
-    let description = format!(
-        "the certificate {name} encrypts with a version that was replaced before the cluster lost history; it needs a new one"
-    );
-    let finding = Finding::new(
-        "key-superseded",
-        Severity::Warning,
-        name.as_str(),
-        description,
-        solution,
-    );
-    Some(finding.visible_to(Visibility::Prefix(name.prefix().into())))
 }
 
 fn finding(state: &State, id: &KeyId, lost: &LostKey) -> Finding {
     let holder = &lost.holder;
     let mut description = if lost.retired {
         format!(
-            "{id} is retired, but {holder} may have encrypted with it while it could not follow the cluster"
+            "{id} is retired, but {holder} may have encrypted with it while it could not follow the cluster, so a rewrap may \
+             have missed that data"
         )
+    } else if lost.lacks_secret {
+        format!("the cluster has lost {id}, with which {holder} may have encrypted")
     } else {
         format!("the cluster has lost {id}; only clients such as {holder} can decrypt its data")
     };
     let returning = format!("kvctl fleet return-keys {}", id.prefix());
+    let discarding = format!(
+        "if no data needs it, kvctl fleet discard-keys {}",
+        id.record()
+    );
     let solution = match (check_return(state, id, lost), id) {
-        (Ok(()), _) if lost.retired => format!(
-            "{returning} # then rewrap and retire again; if no data needs it, kvctl fleet discard-keys {}",
-            id.record()
-        ),
+        (Ok(()), _) if lost.lacks_secret => {
+            description += "; no client has reported a copy";
+            format!(
+                "kvctl backup restore FILE --prefix {} # or start a client that has decrypted with it, with its context of \
+                 that time; {discarding}",
+                id.prefix()
+            )
+        }
+        (Ok(()), _) if lost.retired => {
+            format!("{returning} # then rewrap and retire again; {discarding}")
+        }
         (Ok(()), _) => returning,
         (Err(_), KeyId::Certificate(name, _)) => {
             format!("kvctl certificate issue {name} --purpose encryption # then {returning}")
@@ -145,7 +130,7 @@ fn finding(state: &State, id: &KeyId, lost: &LostKey) -> Finding {
     .visible_to(Visibility::Prefix(id.prefix().into()))
 }
 
-fn record(state: &State, id: &KeyId) -> Option<LostKey> {
+pub(crate) fn record(state: &State, id: &KeyId) -> Option<LostKey> {
     LostKey::read(&state.get(id.record().as_bytes())?.value)
 }
 
@@ -175,8 +160,9 @@ fn check_return(state: &State, id: &KeyId, lost: &LostKey) -> Result<(), Violati
     match id {
         KeyId::Named(name, number, _) => {
             let key = transit::read(state, name)?;
-            let collides = key.versions.contains_key(number)
-                || (key.exists() && key.is_derived != lost.derived);
+            let is_other_kind =
+                key.exists() && !lost.lacks_secret && key.is_derived != lost.derived;
+            let collides = key.versions.contains_key(number) || is_other_kind;
             require(!collides, || {
                 "it collides with a key that was created later; rewrap its data through a client that holds it".to_owned()
             })

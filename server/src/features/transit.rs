@@ -1,6 +1,7 @@
 //! The server's part of [named encryption keys](holdfast_model::transit): no write loses a version, and the leader activates
 //! new ones.
 
+mod fresh_version;
 mod retirement;
 
 use std::{
@@ -34,7 +35,7 @@ use holdfast_model::{
 use holdfast_proto::{KeyRange, Timestamp, ValueKind};
 use tokio_util::task::TaskTracker;
 
-pub(crate) use self::retirement::note_destruction;
+pub(crate) use self::{fresh_version::FreshVersion, retirement::note_destruction};
 use crate::features::holders;
 
 /// Named keys.
@@ -115,7 +116,7 @@ fn review(review: &mut Review<'_>) -> Result<(), Failure> {
     Ok(())
 }
 
-/// On the leader, activates each new version that all who decrypt have. Runs until the node stops.
+/// On the leader, replaces superseded versions, and activates each new version that all who decrypt have. Runs until the node stops.
 async fn run(context: Arc<NodeContext>) {
     let activating = async {
         loop {
@@ -123,6 +124,7 @@ async fn run(context: Arc<NodeContext>) {
             if !context.leadership().is_self_ready {
                 continue;
             }
+            fresh_version::replace_superseded(&context).await;
             let now = Timestamp::from_millis(context.replica.now_ms());
             let due = |state: &State| {
                 let is_due = |key: &KeyVersions| {

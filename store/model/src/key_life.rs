@@ -19,10 +19,14 @@ use crate::lost_key::LossState;
 pub struct Absence {
     /// The state of its record, if a client has reported it before.
     pub record: Option<LossState>,
+    /// The revision that has written that state.
+    pub recorded: u64,
     /// Whether the cluster's history has had it. No write removes a version, so then it was retired.
     pub was_retired: bool,
     /// Whether the client has encrypted with it while no majority confirmed that it was in use.
     pub is_marked: bool,
+    /// The revision at which the cluster has learned of the last such use, or 0.
+    pub reported: u64,
 }
 
 /// What becomes of such a version.
@@ -39,12 +43,14 @@ pub enum Fate {
 }
 
 impl Absence {
-    /// Nobody can have rewrapped what a client has encrypted after a retirement, so only a person ends a marked version.
+    /// Nobody can have rewrapped what a client has encrypted after a retirement, so only a person ends a marked version, and
+    /// only one who could know of that use.
     pub fn fate(self) -> Fate {
+        let has_unknown_use = self.is_marked && !(1..self.recorded).contains(&self.reported);
         match self.record {
             Some(LossState::Lost) => Fate::Keep,
             Some(LossState::Wanted) => Fate::Return,
-            Some(LossState::Discarded) => Fate::Delete,
+            Some(LossState::Discarded) if !has_unknown_use => Fate::Delete,
             _ if self.is_marked || !self.was_retired => Fate::Report,
             _ => Fate::Delete,
         }
@@ -66,10 +72,11 @@ impl LastLoss {
         written < self.lost_before || self.revision.saturating_sub(written) >= RESTORE_REVISIONS
     }
 
-    /// Whether a version is certainly newer than a lost one. Any other may have been retired in the lost history, perhaps
-    /// because it has leaked. Until a revert is accepted, the cluster knows of no loss, and nothing is certain.
-    pub fn precedes(self, written: u64) -> bool {
-        self.follows(0) && !self.follows(written)
+    /// Whether the version that revision `kept` has written must stop encrypting, because the lost one of revision `lost` may
+    /// have replaced it, perhaps after a leak. Until a revert is accepted, the cluster knows of no loss, and nothing is fresh.
+    pub fn supersedes(self, lost: u64, kept: u64) -> bool {
+        let is_fresh = self.follows(0) && !self.follows(kept);
+        kept < lost && !is_fresh
     }
 }
 

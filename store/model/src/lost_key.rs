@@ -34,14 +34,17 @@ pub enum KeyId {
 pub struct LostKey {
     /// What was decided.
     pub state: LossState,
-    /// The first identity that has offered the version.
+    /// The first identity that has offered the version, or else one that has used it.
     pub holder: String,
+    /// Whether only clients have reported it that cannot return it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_secret: bool,
     /// Whether it is a version of a derived named key.
     pub derived: bool,
     /// Whether it was retired, and not lost with a part of the history.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub retired: bool,
-    /// Of a returned certificate: the fingerprints of the older versions that must not go on encrypting.
+    /// The numbers or fingerprints of the older versions that must not go on encrypting.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub supersedes: Vec<String>,
 }

@@ -1,4 +1,4 @@
-//! Histories of a named key or an encryption certificate, with a node and three services in one process.
+//! Histories of a named key or an encryption certificate, with a node, three services and a [sealer] in one process.
 //!
 //! Every ciphertext is kept. These properties are checked:
 //! 1. After the advice of all findings was followed, every service with the right decrypts every ciphertext. Excepted are
@@ -7,7 +7,7 @@
 //!    status becomes green.
 //! 3. A service that knows that it has lost its right neither encrypts nor decrypts.
 //! 4. A version begins to encrypt only when every known service with a cache has it, also for a start during an outage.
-//! 5. After a restore, new data gets new versions.
+//! 5. After a restore, new data gets new versions, or a finding says that it does not.
 //!
 //! `HOLDFAST_SEED=SEED` repeats the steps of one history, but not their timing. Agents and `kvctl` are not covered.
 
@@ -16,9 +16,11 @@ mod checks;
 mod child;
 mod decryptor;
 mod history;
+mod marks;
 mod model;
 mod operator;
 mod scripts;
+mod sealer;
 mod server;
 mod service;
 mod version;

@@ -82,7 +82,7 @@ impl HeldVersions {
         if self.keys.is_none() {
             self.keys = self.open(&name, record, &values, is_encryption).await;
             if let Some((keys, id)) = self.keys.as_ref().zip(overtaken(&name, record, &values)) {
-                keys.marks().set(&id).await;
+                mark(keys.marks(), &id).await;
             }
         }
         self.in_use = in_use(&name, &values).filter(|_| is_encryption);
@@ -90,7 +90,7 @@ impl HeldVersions {
             let current = is_encryption.then(|| versions(&name, &values));
             keys.remember(current.unwrap_or_default()).await;
             if let Some(id) = self.in_use.as_ref().filter(|_| !values.is_confirmed) {
-                keys.marks().set(id).await;
+                mark(keys.marks(), id).await;
             }
         }
         self.review(feed).await;
@@ -153,7 +153,7 @@ impl HeldVersions {
             return None;
         }
         let file = format!("{}\0{name}", self.context.settings.name);
-        let mut keys = self.context.mirrors.held_keys(&file).await;
+        let mut keys = self.context.mirrors.held_keys(&file, &name.prefix()).await;
         // After an upgrade, or with a new identity or state folder, only the installed files have the versions.
         match installed {
             Ok(installed) if keys.is_new() && !installed.is_empty() => {
@@ -221,11 +221,21 @@ impl HeldVersions {
     }
 }
 
+/// The agent cannot keep its service from encrypting. If the mark ends with the process, [`overtaken`] sets it again.
+async fn mark(marks: &KeyMarks, id: &KeyId) {
+    let is_new = !marks.all().await.contains(id);
+    if let Err(error) = marks.set(id).await
+        && is_new
+    {
+        tracing::warn!("{error}");
+    }
+}
+
 async fn update_mark(marks: &KeyMarks, id: &KeyId, feed: &Feed) {
     if !feed.is_confirmed() {
-        marks.set(id).await;
+        mark(marks, id).await;
     } else if let KeyId::Certificate(name, _) = id
-        && marks.of(&name.prefix()).contains(id)
+        && marks.all().await.contains(id)
         && let Ok(values) = feed.values().await
         && in_use(name, &values).as_ref() == Some(id)
     {

@@ -128,9 +128,9 @@ impl MirrorPool {
     }
 
     /// Loads the versions of an encryption certificate that a set has had.
-    pub(crate) async fn held_keys(&self, name: &str) -> HeldKeys {
+    pub(crate) async fn held_keys(&self, name: &str, prefix: &str) -> HeldKeys {
         let folder = self.state.as_ref().map(|state| state.join("cache/keys"));
-        HeldKeys::open(&self.client, folder, None, name).await
+        HeldKeys::open(&self.client, folder, None, name, prefix).await
     }
 
     pub(crate) fn last_good_in_memory(&self) -> LastGood {

@@ -64,6 +64,9 @@ pub enum DecryptionError {
         "there is no certificate {0}; create it with `kvctl certificate issue {0} --purpose encryption`"
     )]
     Missing(CertificateName),
+    /// During an outage, the cache folder could not note the version, so nothing was encrypted.
+    #[error("{0}")]
+    NotMarked(String),
 }
 
 impl CertificatesClient {
@@ -104,7 +107,7 @@ impl CertificateLoader<CertificateDecryptor> {
         };
         let mirror = live.mirror().clone();
         keys.remember(versions(&mirror.snapshot())).await;
-        keys.review(mirror.has_quorum()).await;
+        keys.review_at_start(&mirror).await;
         let (held, mut task) = (keys.shared(), JoinSet::new());
         task.spawn(hold(name.clone(), mirror, keys));
         Ok(CertificateDecryptor {

@@ -3,7 +3,6 @@
 use std::{fmt, sync::Arc, time::Duration};
 
 use holdfast_model::lost_key::KeyId;
-use holdfast_proto::v1;
 use tokio::task::JoinSet;
 
 use super::{
@@ -13,8 +12,9 @@ use super::{
     live::{Live, Version, VersionError, certificate_text},
 };
 use crate::{
-    Mirror, Revision,
+    Mirror, Revision, Secret,
     config::{
+        held_keys::{HeldKey, HeldKeys},
         key_marks::{self, KeyMarks},
         mirror::MirrorSnapshot,
     },
@@ -60,20 +60,27 @@ impl CertificateLoader<CertificateEncryptor> {
     pub async fn open(self) -> Result<CertificateEncryptor, CertificateLoadError> {
         let certificates = self.source.client.certificates();
         let name = self.source.name.clone();
-        let marks = KeyMarks::open(&self.source.client, self.source.cache.clone()).await;
+        let source = &self.source;
+        let mut keys = HeldKeys::without_secrets(
+            &source.client,
+            source.cache.clone(),
+            source.cache_key.clone(),
+            &source.prefix,
+            &name.prefix(),
+        )
+        .await;
+        let marks = keys.marks().clone();
         let live = Live::open(self.source, Arc::new(build)).await?;
+        // Also if the start fails, because the cluster may have lost the whole certificate.
+        remember(&name, live.mirror(), &mut keys).await;
+        keys.review_at_start(live.mirror()).await;
         let trial = live.load().value.as_ref().map(|it| it.seal(&[]));
         match trial {
             None => Err(CertificateLoadError::Missing { name }),
             // The service can do its other work until the renewal arrives.
             Some(Ok(_) | Err(EnvelopeError::Certificate(CertificateError::Expired { .. }))) => {
-                review_marks(&name, live.mirror(), &marks).await;
                 let mut task = JoinSet::new();
-                task.spawn(follow_marks(
-                    name.clone(),
-                    live.mirror().clone(),
-                    marks.clone(),
-                ));
+                task.spawn(hold(name.clone(), live.mirror().clone(), keys));
                 Ok(CertificateEncryptor {
                     certificates,
                     name,
@@ -118,7 +125,8 @@ impl CertificateEncryptor {
             version = Arc::new(newest);
         }
         if let Some(id) = id_of(&self.name, &version).filter(|_| !is_confirmed) {
-            self.marks.set(&id).await;
+            let marked = self.marks.set(&id).await;
+            marked.map_err(|error| DecryptionError::NotMarked(error.to_string()))?;
         }
         let encryptor = version.value.clone();
         encryptor.ok_or_else(|| DecryptionError::Missing(self.name.clone()))
@@ -134,26 +142,32 @@ impl fmt::Debug for CertificateEncryptor {
     }
 }
 
-async fn follow_marks(name: CertificateName, mirror: Mirror, marks: KeyMarks) {
-    loop {
-        tokio::time::sleep(REVIEW_INTERVAL).await;
-        review_marks(&name, &mirror, &marks).await;
+/// Tells the cluster of versions that it lacks. Nobody else may know that data needs them.
+async fn hold(name: CertificateName, mirror: Mirror, mut keys: HeldKeys) {
+    let mut changes = mirror.watch_from(0);
+    while tokio::time::timeout(REVIEW_INTERVAL, changes.changed()).await != Ok(false) {
+        remember(&name, &mirror, &mut keys).await;
+        keys.review(mirror.is_allowed()).await;
     }
 }
 
-/// Ends the mark of the version in use, and tells the cluster of the others. Nobody else may know that data needs them.
-async fn review_marks(name: &CertificateName, mirror: &Mirror, marks: &KeyMarks) {
-    for id in marks.of(&name.prefix()) {
-        if !key_marks::is_confirmed(mirror) {
-            return;
-        }
-        let in_use = build(name, &mirror.snapshot(), None).ok();
-        if in_use.and_then(|it| id_of(name, &it)).as_ref() == Some(&id) {
-            marks.clear(&id).await;
-        } else if let Err(error) = marks.offer(&id, v1::OfferKeyRequest::default()).await {
-            tracing::debug!(%error, "cannot find out whether {id} was retired");
-        }
+/// Passes the version in use to `keys`, and ends its mark if a majority confirms it.
+async fn remember(name: &CertificateName, mirror: &Mirror, keys: &mut HeldKeys) {
+    let is_confirmed = key_marks::is_confirmed(mirror);
+    let state = mirror.snapshot();
+    let in_use = build(name, &state, None)
+        .ok()
+        .and_then(|it| id_of(name, &it));
+    if let Some(id) = in_use.as_ref().filter(|_| is_confirmed) {
+        keys.marks().clear(id).await;
     }
+    let entry = state
+        .view
+        .get(name.key(CertificatePart::Certificate).as_bytes());
+    let held = in_use
+        .zip(entry)
+        .map(|(id, entry)| HeldKey::new(&id, Some(entry), "".into(), Secret::from(Vec::new())));
+    keys.remember(Vec::from_iter(held)).await;
 }
 
 fn id_of<T>(name: &CertificateName, version: &Version<T>) -> Option<KeyId> {

@@ -7,7 +7,8 @@
 //! 1. **Absent does not mean retired.** A version is dropped only if the cluster's history has had it, or a node says so.
 //!    A [marked](super::key_marks) version stays until an administrator has decided.
 //! 2. **A secret is sent only after an administrator has asked for it**; see [`holdfast_model::lost_key`].
-//! 3. **A file that cannot be loaded is never replaced.**
+//! 3. **A file that cannot be loaded is never replaced** if it may have secrets.
+//! 4. **A version is also reported without its secret**, which an encryptor never has, and a new context cannot read.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -28,7 +29,8 @@ use super::{
     mirror::{MirrorSnapshot, RevealedSecret},
 };
 use crate::{
-    Client, Entry, HistoryOptions, MirrorView, MirroredSecret, ReadError, Secret, Value, guarded_fs,
+    Client, Entry, HistoryOptions, Mirror, MirrorView, MirroredSecret, ReadError, Secret, Value,
+    guarded_fs,
 };
 
 /// The versions of one named key or certificate.
@@ -78,7 +80,7 @@ impl HeldKey {
         self.0.entry.stored().text
     }
 
-    /// The private key, or the secret of a named key.
+    /// The private key, or the secret of a named key; empty for an encryptor.
     pub fn secret(&self) -> &Secret {
         &self.0.secret
     }
@@ -87,20 +89,42 @@ impl HeldKey {
         self.0.entry.value == Some(Value::Boolean(true))
     }
 
+    fn lacks_secret(&self) -> bool {
+        self.secret().expose().is_empty()
+    }
+
     fn with_id(self) -> Option<(KeyId, Self)> {
         Some((KeyId::of_record(&self.0.entry.key)?, self))
     }
 }
 
 impl HeldKeys {
-    /// Loads the versions with this name from a folder of caches. Without one, they end with the process.
+    /// Loads the versions with this name from a folder of caches. Without one, they end with the process. `prefix` is that
+    /// of the named key or certificate.
     pub async fn open(
         client: &Client,
         folder: Option<PathBuf>,
         cache_key: Option<Secret<[u8; 32]>>,
         name: &str,
+        prefix: &str,
     ) -> Self {
-        let marks = KeyMarks::open(client, folder.clone()).await;
+        let mut this = Self::without_secrets(client, folder, cache_key, name, prefix).await;
+        if let Err(error) = this.salvage().await {
+            tracing::warn!(%error, "encryption keys are kept in memory only");
+            this.file = LastGood::in_memory(client);
+        }
+        this
+    }
+
+    /// The same for an encryptor, whose file is not worth setting aside.
+    pub(crate) async fn without_secrets(
+        client: &Client,
+        folder: Option<PathBuf>,
+        cache_key: Option<Secret<[u8; 32]>>,
+        name: &str,
+        prefix: &str,
+    ) -> Self {
+        let marks = KeyMarks::open(client, folder.clone(), prefix).await;
         let file = match folder {
             Some(folder) => {
                 let location = CacheLocation {
@@ -118,7 +142,7 @@ impl HeldKeys {
             None => LastGood::in_memory(client),
         };
         let keys = file.unreviewed().map(keys_in).unwrap_or_default();
-        let mut this = Self {
+        Self {
             client: client.with_timeout(TIMEOUT),
             file,
             marks,
@@ -127,12 +151,7 @@ impl HeldKeys {
             lost: BTreeSet::new(),
             review_at: Instant::now(),
             unreadable: Vec::new(),
-        };
-        if let Err(error) = this.salvage().await {
-            tracing::warn!(%error, "encryption keys are kept in memory only");
-            this.file = LastGood::in_memory(client);
         }
-        this
     }
 
     /// Sets aside a file that could not be loaded, and takes in the earlier ones that open now.
@@ -168,7 +187,7 @@ impl HeldKeys {
         prefix: &str,
         versions: impl FnOnce(&MirrorSnapshot) -> Vec<HeldKey>,
     ) -> Self {
-        let mut this = Self::open(client, folder.clone(), key.clone(), prefix).await;
+        let mut this = Self::open(client, folder.clone(), key.clone(), prefix, prefix).await;
         if let Some(folder) = folder.filter(|_| this.is_new())
             && let Ok(cache) = (CacheLocation { folder, key }).open(client, prefix).await
             && let Ok(cached) = Arc::new(cache).load_with_endpoints(client).await
@@ -215,8 +234,18 @@ impl HeldKeys {
         }
         let before = self.keys.load_full();
         let mut keys = BTreeMap::clone(&before);
-        for id in &self.absent | &self.lost {
-            match self.fate(&id, &before[&id]).await {
+        // While the marks cannot be read, any version may have one.
+        let may_drop = self.absent.is_empty() || self.marks.load().await.is_ok();
+        let marked = self.marks.all().await;
+        let mut doubtful = &self.absent | &self.lost;
+        doubtful.extend(marked.iter().filter(|id| !before.contains_key(id)).cloned());
+        for id in doubtful {
+            let fate = match before.get(&id) {
+                Some(key) => self.fate(&id, key, marked.contains(&id)).await,
+                None => self.offer_mark(&id).await,
+            };
+            match fate {
+                Ok(KeyFate::Retired) if !may_drop => {}
                 Ok(KeyFate::Retired) => {
                     keys.remove(&id);
                     self.absent.remove(&id);
@@ -228,7 +257,7 @@ impl HeldKeys {
                 Ok(KeyFate::Lost | KeyFate::Wanted) => {
                     if self.lost.insert(id.clone()) {
                         tracing::warn!(
-                            "the cluster lacks {id}, which stays here; see `kvctl check`"
+                            "the cluster lacks {id}, which data may need; see `kvctl check`"
                         );
                     }
                 }
@@ -242,6 +271,12 @@ impl HeldKeys {
             self.store(keys).await;
         }
         has_dropped
+    }
+
+    /// The review at a start, which a short job may not outlast. It does not wait for a cluster that has not answered.
+    pub(crate) async fn review_at_start(&mut self, mirror: &Mirror) {
+        self.review(mirror.is_confirmed() || mirror.has_quorum())
+            .await;
     }
 
     /// Names a file that may have a lost version, but does not open.
@@ -259,9 +294,10 @@ impl HeldKeys {
         Arc::clone(&self.keys)
     }
 
-    async fn fate(&self, id: &KeyId, key: &HeldKey) -> Result<KeyFate, ReadError> {
+    async fn fate(&self, id: &KeyId, key: &HeldKey, is_marked: bool) -> Result<KeyFate, ReadError> {
+        let is_left_behind = self.absent.contains(id) && !is_marked;
         // Nodes of earlier releases answer this too.
-        if self.absent.contains(id) && !self.marks.is_set(id).await {
+        if is_left_behind {
             let source = &key.0.entry;
             let history = self
                 .client
@@ -278,10 +314,26 @@ impl HeldKeys {
                 None => {}
             }
         }
-        match self.offer(id, key, None).await? {
-            KeyFate::Wanted => self.offer(id, key, Some(key.secret())).await,
-            fate => Ok(fate),
+        match self.offer(id, key, None).await {
+            Ok(KeyFate::Wanted) if !key.lacks_secret() => {
+                self.offer(id, key, Some(key.secret())).await
+            }
+            // An encryptor has no more to tell. Nodes of earlier releases deny its offer.
+            Ok(KeyFate::Present) | Err(ReadError::Denied { .. })
+                if key.lacks_secret() && is_left_behind =>
+            {
+                Ok(KeyFate::Retired)
+            }
+            fate => fate,
         }
+    }
+
+    async fn offer_mark(&self, id: &KeyId) -> Result<KeyFate, ReadError> {
+        let request = v1::OfferKeyRequest {
+            lacks_secret: true,
+            ..v1::OfferKeyRequest::default()
+        };
+        self.marks.offer(id, request).await
     }
 
     async fn offer(
@@ -292,6 +344,7 @@ impl HeldKeys {
     ) -> Result<KeyFate, ReadError> {
         let request = v1::OfferKeyRequest {
             written: key.0.entry.modified.get(),
+            lacks_secret: key.lacks_secret(),
             is_derived: key.is_derived(),
             certificate: key.certificate().to_owned(),
             secret: secret.map(|secret| v1::SecretValue {

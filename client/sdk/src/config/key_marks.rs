@@ -3,98 +3,107 @@
 //! Such a version may already have been retired, so [`HeldKeys`](super::held_keys::HeldKeys) keeps it.
 //!
 //! Invariants:
-//! 1. **A mark is on the disk before the first use.** A disk that fails leaves it in memory.
-//! 2. **A mark ends only on evidence**: the cluster confirms that the version still encrypts, or it was returned or discarded.
+//! 1. **A mark is on the disk before the first use.** It is the name of an empty file, so that it fits on a full disk.
+//! 2. **A mark ends only on evidence**: the cluster confirms that the version still encrypts, or it was returned, or it was
+//!    discarded after the last use was reported.
 //! 3. Each mark is a file of its own, because the encryptor of a certificate sets it and the decryptor has the private key.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
+    fs::{self, File},
     io,
     path::{Path, PathBuf},
-    sync::Arc,
     time::Duration,
 };
 
 use holdfast_model::lost_key::KeyId;
-use holdfast_os::Replacement;
 use holdfast_proto::v1;
 use holdfast_seal::transit::digest;
-use parking_lot::Mutex;
 
 use crate::{Client, Key, Mirror, ReadError, guarded_fs};
 
-/// The marks in one folder of caches. Clones share them.
+/// The marks of one named key or certificate. All handles of a client share them.
 #[derive(Clone)]
 pub struct KeyMarks {
     client: Client,
     folder: Option<PathBuf>,
-    /// Those that these handles have found in the folder or written to it.
-    saved: Arc<Mutex<BTreeSet<KeyId>>>,
+    prefix: String,
+}
+
+/// The marks of a client. Their files change only under this lock.
+pub(crate) type AllMarks = tokio::sync::Mutex<BTreeMap<KeyId, Mark>>;
+
+#[derive(Default)]
+pub(crate) struct Mark {
+    /// The revision at which the cluster has learned of the last use, or 0.
+    reported: u64,
+    files: BTreeSet<PathBuf>,
 }
 
 impl KeyMarks {
     /// Without a folder, marks end with the process.
-    pub(crate) async fn open(client: &Client, folder: Option<PathBuf>) -> Self {
+    pub(crate) async fn open(client: &Client, folder: Option<PathBuf>, prefix: &str) -> Self {
         let this = Self {
             client: client.with_timeout(TIMEOUT),
             folder,
-            saved: Arc::default(),
+            prefix: prefix.to_owned(),
         };
-        let saved = this.on_disk(list).await.unwrap_or_default();
-        client.key_marks().lock().extend(saved.iter().cloned());
-        *this.saved.lock() = saved;
+        // It is repeated before a version is dropped.
+        drop(this.load().await);
         this
     }
 
-    /// Marks a version. Only the first call writes.
-    pub async fn set(&self, id: &KeyId) {
-        if self.client.key_marks().lock().insert(id.clone()) {
-            self.saved.lock().remove(id);
+    /// Marks a version. Only the first call writes. After an error, the mark ends with the process.
+    pub async fn set(&self, id: &KeyId) -> io::Result<()> {
+        let mut marks = self.client.key_marks().lock().await;
+        let mark = marks.entry(id.clone()).or_default();
+        mark.reported = 0;
+        let Some(folder) = &self.folder else {
+            return Ok(());
+        };
+        let file = folder.join(file_name(id, 0));
+        if !mark.files.contains(&file) {
+            on_disk(&file, create).await.map_err(|error| {
+                let message = format!(
+                    "the cluster does not confirm {id}, and its use cannot be noted in {}: {error}; make that folder writable",
+                    folder.display()
+                );
+                io::Error::new(error.kind(), message)
+            })?;
+            mark.files.insert(file);
         }
-        if self.saved.lock().contains(id) {
-            return;
-        }
-        let record = id.record();
-        let writing = self.on_disk(move |folder| {
-            let file = guarded_fs::entry(path(folder, &record))?;
-            let new = Replacement::begin_concurrently(file, 0o600)?;
-            new.with(record.as_bytes())?.commit()
-        });
-        if let Err(error) = writing.await {
-            tracing::warn!(%error, "the use of {id} during an outage is noted in memory only");
-        }
-        self.saved.lock().insert(id.clone());
+        Ok(())
     }
 
     /// Removes the mark of a version, if it has one.
     pub async fn clear(&self, id: &KeyId) {
-        self.client.key_marks().lock().remove(id);
-        if self.saved.lock().remove(id) {
-            let record = id.record();
-            let removing = self.on_disk(move |folder| {
-                std::fs::remove_file(guarded_fs::entry(path(folder, &record))?)
-            });
-            // If this fails, the next start repeats it.
-            drop(removing.await);
-        }
+        let mut marks = self.client.key_marks().lock().await;
+        marks.remove(id).unwrap_or_default().remove_files().await;
     }
 
-    /// Also sees the mark of another process with the same folder. In doubt, a version is marked.
-    pub(crate) async fn is_set(&self, id: &KeyId) -> bool {
-        let record = id.record();
-        let looking = self.on_disk(move |folder| path(folder, &record).try_exists());
-        if looking.await.unwrap_or(true) {
-            self.saved.lock().insert(id.clone());
-            return true;
-        }
-        self.client.key_marks().lock().contains(id)
-    }
-
-    /// The marked versions of the key with this prefix.
-    pub fn of(&self, prefix: &str) -> Vec<KeyId> {
-        let saved = self.saved.lock();
-        let own = saved.iter().filter(|id| id.prefix() == prefix);
+    /// The marked versions.
+    pub async fn all(&self) -> BTreeSet<KeyId> {
+        let marks = self.client.key_marks().lock().await;
+        let own = marks.keys().filter(|id| id.prefix() == self.prefix);
         own.cloned().collect()
+    }
+
+    /// Takes in the marks in the folder, which another process may have set.
+    pub(crate) async fn load(&self) -> io::Result<()> {
+        let Some(folder) = &self.folder else {
+            return Ok(());
+        };
+        let mut marks = self.client.key_marks().lock().await;
+        for file in on_disk(folder, list).await? {
+            if let Some((id, reported)) = parse(&self.prefix, &file) {
+                let files = BTreeSet::new();
+                let mark = marks.entry(id).or_insert(Mark { reported, files });
+                if mark.files.insert(file) {
+                    mark.reported = mark.reported.min(reported);
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Asks the cluster what has become of a version. Nodes of earlier releases ignore marks, and never end one.
@@ -103,9 +112,12 @@ impl KeyMarks {
         id: &KeyId,
         request: v1::OfferKeyRequest,
     ) -> Result<v1::KeyFate, ReadError> {
+        let marks = self.client.key_marks();
+        let reported = marks.lock().await.get(id).map(|mark| mark.reported);
         let request = v1::OfferKeyRequest {
             record: id.record().to_bytes(),
-            is_marked: self.is_set(id).await,
+            is_marked: reported.is_some(),
+            reported: reported.unwrap_or(0),
             ..request
         };
         let response = self.client.call(self.client.write_call(), |attempt| {
@@ -113,23 +125,39 @@ impl KeyMarks {
             async move { attempt.lost_keys().offer(request).await }
         });
         let answer = response.await?.message;
-        if answer.is_decided {
-            self.clear(id).await;
-        } else if request.is_marked && answer.fate() == v1::KeyFate::Retired {
-            return Ok(v1::KeyFate::Lost);
+        let mut marks = marks.lock().await;
+        // The answer does not cover a use since the request.
+        if let Some(mark) = marks.get_mut(id).filter(|it| Some(it.reported) == reported) {
+            if answer.is_decided {
+                mark.remove_files().await;
+                marks.remove(id);
+            } else if answer.reported > 0 && answer.reported != mark.reported {
+                mark.note_report(id, answer.reported).await;
+            }
         }
-        Ok(answer.fate())
+        Ok(match answer.fate() {
+            v1::KeyFate::Retired if marks.contains_key(id) => v1::KeyFate::Lost,
+            fate => fate,
+        })
+    }
+}
+
+/// If the disk fails here, the next start reports the use again.
+impl Mark {
+    async fn note_report(&mut self, id: &KeyId, reported: u64) {
+        self.reported = reported;
+        for old in std::mem::take(&mut self.files) {
+            let new = old.with_file_name(file_name(id, reported));
+            let target = new.clone();
+            let renamed = on_disk(&old, |old| guarded_fs::rename(old, target)).await;
+            self.files.insert(if renamed.is_ok() { new } else { old });
+        }
     }
 
-    async fn on_disk<T: Default + Send + 'static>(
-        &self,
-        work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
-    ) -> io::Result<T> {
-        let Some(folder) = self.folder.clone() else {
-            return Ok(T::default());
-        };
-        let working = tokio::task::spawn_blocking(move || work(&folder));
-        tokio::time::timeout(TIMEOUT, working).await??
+    async fn remove_files(&self) {
+        for file in &self.files {
+            drop(on_disk(file, |file| fs::remove_file(guarded_fs::entry(file)?)).await);
+        }
     }
 }
 
@@ -138,15 +166,47 @@ pub(crate) fn is_confirmed(mirror: &Mirror) -> bool {
     mirror.is_confirmed() && mirror.age() < MAX_AGE && !mirror.is_reverted()
 }
 
-fn list(folder: &Path) -> io::Result<BTreeSet<KeyId>> {
-    let paths = folder.read_dir()?.flatten().map(|file| file.path());
-    let marks = paths.filter(|path| path.extension().is_some_and(|it| it == EXTENSION));
-    let records = marks.flat_map(guarded_fs::read).flat_map(Key::new);
-    Ok(records.filter_map(|it| KeyId::of_record(&it)).collect())
+/// A missing path is no error: without its folder, a client has no cache that a mark could protect.
+async fn on_disk<T: Default + Send + 'static>(
+    path: &Path,
+    work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    let path = path.to_owned();
+    let working = tokio::task::spawn_blocking(move || work(&path));
+    match tokio::time::timeout(TIMEOUT, working).await?? {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(T::default()),
+        result => result,
+    }
 }
 
-fn path(folder: &Path, record: &Key) -> PathBuf {
-    folder.join(format!("{}.{EXTENSION}", digest(record.as_bytes())))
+fn create(file: &Path) -> io::Result<()> {
+    let mut options = File::options();
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    guarded_fs::open_to_write(file, options.write(true).create(true))?.sync_all()?;
+    file.parent().map_or(Ok(()), holdfast_os::sync_folder)
+}
+
+fn list(folder: &Path) -> io::Result<Vec<PathBuf>> {
+    folder.read_dir()?.map(|file| Ok(file?.path())).collect()
+}
+
+fn file_name(id: &KeyId, reported: u64) -> String {
+    let record = id.record().to_string();
+    let version = record.rsplit('/').next().unwrap_or_default();
+    format!(
+        "{}.{version}.{reported}.{EXTENSION}",
+        digest(id.prefix().as_bytes())
+    )
+}
+
+/// `None` unless the file is a mark of the key with this prefix.
+fn parse(prefix: &str, file: &Path) -> Option<(KeyId, u64)> {
+    let name = file.file_name()?.to_str()?;
+    let mut parts = name.split('.').skip(1);
+    let id = KeyId::of_record(&Key::new(format!("{prefix}lost/{}", parts.next()?)).ok()?)?;
+    let reported = parts.next()?.parse().ok()?;
+    (name == file_name(&id, reported)).then_some((id, reported))
 }
 
 const EXTENSION: &str = "used";

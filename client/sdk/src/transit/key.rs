@@ -203,7 +203,8 @@ impl TransitKey {
         let (version, key) = (known.active, self.secret(known.active).await?);
         if !is_confirmed {
             let id = KeyId::Named(self.name.clone(), version, transit::digest(key.expose()));
-            self.marks.set(&id).await;
+            let marked = self.marks.set(&id).await;
+            marked.map_err(|error| TransitError::NotPossible(error.to_string()))?;
         }
         let key = self.for_context(key, known.is_derived)?;
         let sealed = transit::seal(

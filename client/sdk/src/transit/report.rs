@@ -34,7 +34,7 @@ impl Follower {
     pub(super) async fn start(&mut self) {
         self.update().await;
         // A version may have been retired while this process was stopped.
-        self.keys.review(self.mirror.has_quorum()).await;
+        self.keys.review_at_start(&self.mirror).await;
         let Some(kept) = &self.kept else {
             return;
         };

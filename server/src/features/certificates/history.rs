@@ -3,6 +3,7 @@
 use holdfast_core::{State, ValueLocation, VersionId};
 use holdfast_disk::Store;
 use holdfast_kernel::{
+    context::NodeContext,
     keyring::{Keys, envelopes},
     status::no_past,
 };
@@ -24,7 +25,28 @@ pub(crate) struct History<'a> {
     pub(crate) keys: &'a Keys,
 }
 
-impl History<'_> {
+impl<'a> History<'a> {
+    pub(crate) fn of(context: &'a NodeContext, state: &'a State) -> Self {
+        Self {
+            store: context.replica.store(),
+            state,
+            keys: &context.keys,
+        }
+    }
+
+    /// The revisions that have written a version to any of its places.
+    pub(crate) fn writes(
+        &self,
+        name: &CertificateName,
+        fingerprint: &str,
+    ) -> Result<Vec<u64>, Status> {
+        let mut chains = self.chains(&name.previous(fingerprint, Part::Certificate))?;
+        chains.extend(self.chains(&name.key(Part::Certificate))?);
+        chains.extend(self.chains(&name.next(Part::Certificate))?);
+        chains.retain(|(_, chain)| chain.info().fingerprint == fingerprint);
+        Ok(chains.iter().map(|(written, _)| written.get()).collect())
+    }
+
     /// The certificates that a key has held, the newest first, each with the revision that wrote it.
     pub(crate) fn chains(&self, key: &Key) -> Result<Vec<(Revision, CertificateChain)>, Status> {
         let mut chains = Vec::new();
@@ -64,10 +86,16 @@ impl History<'_> {
         &self,
         name: &CertificateName,
         candidate: &CertificateInfo,
+        encrypts: bool,
     ) -> Result<Option<String>, Status> {
         let mut retired = self.destroyed(name)?;
         let mut kept = Vec::new();
-        for (place, chain) in stored::keyed_versions(self.state, name) {
+        let mut versions = stored::keyed_versions(self.state, name);
+        // Nobody had to insist on what is stored for another purpose.
+        if encrypts && !stored::is_for_encryption(self.state, name) {
+            versions.clear();
+        }
+        for (place, chain) in versions {
             // Someone has insisted on it already.
             if place != name.previous(&chain.info().fingerprint, Part::Certificate) {
                 retired.retain(|version| version != chain.info());

@@ -8,7 +8,7 @@ use holdfast_kernel::{
     status::invalid,
 };
 use holdfast_model::certificate::{
-    self, CertificateName, CertificatePart, CertificateSettings, Template,
+    self, CertificateName, CertificatePart, CertificatePurpose, CertificateSettings, Template,
 };
 use holdfast_pki::{
     CertificateChain, CertificateError, CertificateFile, PrivateKey, RevocationList,
@@ -22,6 +22,10 @@ use tonic::Status;
 pub(crate) fn settings(state: &State, name: &CertificateName) -> Option<CertificateSettings> {
     let json = text(state, &name.key(CertificatePart::Settings))?;
     CertificateSettings::from_json(&json).ok()
+}
+
+pub(crate) fn is_for_encryption(state: &State, name: &CertificateName) -> bool {
+    settings(state, name).is_some_and(|it| it.purpose == CertificatePurpose::Encryption)
 }
 
 /// The settings with the options of later releases.

@@ -24,7 +24,7 @@ use crate::features::certificates::{
     renewal::{self, Renewal},
     stored,
 };
-use crate::features::lost_keys;
+use crate::features::lost_keys::superseded;
 
 /// Runs until the node stops.
 pub(crate) async fn run(context: Arc<NodeContext>, issuers: Commands) {
@@ -163,7 +163,7 @@ impl Progress {
         let Renewal::Planned { due, .. } = self.renewal? else {
             return None;
         };
-        (now >= due || lost_keys::is_superseded(state, name)).then_some(Step::Renew)
+        (now >= due || superseded::of_certificate(state, name).is_some()).then_some(Step::Renew)
     }
 }
 

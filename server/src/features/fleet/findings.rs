@@ -10,7 +10,7 @@ use holdfast_kernel::{
 };
 use holdfast_model::{
     app::AppName,
-    certificate::{self, CertificateName},
+    certificate::{self, CertificateName, CertificatePart},
     condition::SEARCH_ITEM,
     escrow,
     finding::Severity::{Critical, Warning},
@@ -273,6 +273,14 @@ fn solution(id: &str, prefix: &Bytes, undo: Option<&Undo>) -> String {
         }
         NOT_SERVED if let Some(name) = certificate_of(prefix) => {
             format!("kvctl certificate status {name}")
+        }
+        // The report of an encryptor ends only if the command names its certificate.
+        SILENT
+            if let Some(name) = certificate_of(prefix)
+                && let key = name.key(CertificatePart::Certificate)
+                && key.as_bytes() == &prefix[..] =>
+        {
+            format!("kvctl fleet forget {key} --stale # if they are gone for good")
         }
         SILENT => format!("kvctl fleet forget{argument} --stale # if they are gone for good"),
         REFUSED => format!(

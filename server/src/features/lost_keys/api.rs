@@ -33,8 +33,8 @@ impl LostKeys for LostKeysService {
         context.barrier(deadline).await?;
         let permit = caller.permit_now(context);
         permit.read(&id.range())?;
-        // The encryptor of a certificate has only its mark.
-        let is_encryptor = request.is_marked && request.written == 0 && !has_secret;
+        let is_encryptor =
+            request.lacks_secret && !has_secret && matches!(id, KeyId::Certificate(..));
         if !is_encryptor {
             permit.reveal(place.as_bytes(), NOTE)?;
         }
@@ -63,12 +63,14 @@ impl LostKeys for LostKeysService {
                 // Another write came first, so the client has to ask again.
                 answer.fate = KeyFate::Lost;
                 answer.is_decided = false;
+                answer.reported = 0;
             }
         }
         Ok(Response::new(v1::OfferKeyResponse {
             header: context.header_now(),
             fate: answer.fate.into(),
             is_decided: answer.is_decided,
+            reported: answer.reported,
         }))
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! 1. **A version is retired only on evidence.** No write removes a version, so it is enough that this history once had it.
-//! 2. **A returned version never encrypts, and replaces none.** If it was lost, a fresh version follows it.
+//! 2. **A returned version never encrypts, and replaces none.** If it was lost, a [fresh version](superseded) follows it.
 
 use std::sync::Arc;
 
@@ -12,10 +12,9 @@ use holdfast_kernel::{
     status::{Reason, invalid},
 };
 use holdfast_model::{
-    certificate::{CertificateName, CertificatePart::Certificate},
-    key_life::{Absence, Fate, LastLoss, revival},
+    certificate::CertificatePart::Certificate,
+    key_life::{Absence, Fate, revival},
     lost_key::{KeyId, LossState, LostKey},
-    transit::{KeyVersions, active_value},
 };
 use holdfast_pki::CertificateChain;
 use holdfast_proto::{
@@ -23,10 +22,10 @@ use holdfast_proto::{
     revert::ACCEPTED_KEY,
     v1::{self, KeyFate},
 };
-use holdfast_seal::{OsRandom, SecretBytes, SymmetricKey, transit::digest};
+use holdfast_seal::{SecretBytes, transit::digest};
 use tonic::Status;
 
-use super::{check_return, is_present, open_records, record};
+use super::{check_return, is_present, open_records, record, superseded};
 use crate::features::{
     certificates::{change::Change, history::History, stored},
     transit,
@@ -39,7 +38,7 @@ pub(super) struct Offer {
     pub(super) holder: String,
     pub(super) id: KeyId,
     pub(super) request: v1::OfferKeyRequest,
-    /// A client that may only encrypt cannot make up a version: it reports only those that the history has.
+    /// A client that may only encrypt cannot make up a version: it reports only those that the history has, or may have lost.
     pub(super) may_reveal: bool,
 }
 
@@ -47,6 +46,8 @@ pub(super) struct Answer {
     pub(super) fate: KeyFate,
     /// Whether the client's mark has served its purpose.
     pub(super) is_decided: bool,
+    /// Since which revision an open record covers the client's use, or 0.
+    pub(super) reported: u64,
     /// What must be written first.
     pub(super) change: Option<Change>,
 }
@@ -59,6 +60,7 @@ impl Offer {
             return Ok(Answer {
                 fate: KeyFate::Present,
                 is_decided: known.is_some(),
+                reported: 0,
                 change: (known.filter(LostKey::is_open))
                     .map(|lost| self.change(lost, LossState::Returned)),
             });
@@ -67,24 +69,46 @@ impl Offer {
         let absence = Absence {
             record: known.as_ref().map(|lost| lost.state),
             was_retired: is_in_history || self.was_pruned(),
+            recorded: stored::revision(&self.state, &self.id.record()),
             is_marked: self.request.is_marked,
+            reported: self.request.reported,
         };
-        let returning = known.filter(|lost| check_return(&self.state, &self.id, lost).is_ok());
-        let (fate, change) = match (absence.fate(), returning, &self.request.secret) {
-            (Fate::Delete, ..) => (KeyFate::Retired, None),
-            (Fate::Report, ..) if self.may_reveal || is_in_history => {
-                (KeyFate::Lost, Some(self.record_loss(absence.was_retired)?))
-            }
-            (Fate::Return, Some(lost), Some(secret)) => (
-                KeyFate::Present,
-                Some(self.take_back(lost, &secret.plaintext)?),
+        let has_lost_history = superseded::last_loss(&self.context, &self.state).follows(0);
+        let is_credible = self.may_reveal || is_in_history || has_lost_history;
+        let can_return = |lost: &LostKey| {
+            !self.request.lacks_secret && check_return(&self.state, &self.id, lost).is_ok()
+        };
+        let is_open = known.as_ref().is_some_and(LostKey::is_open);
+        let (fate, change) = match (absence.fate(), known) {
+            (Fate::Delete, _) => (KeyFate::Retired, None),
+            (Fate::Report, closed) if is_credible => (
+                KeyFate::Lost,
+                Some(self.record_loss(closed, absence.was_retired)?),
             ),
-            (Fate::Return, Some(_), None) => (KeyFate::Wanted, None),
+            (Fate::Keep | Fate::Return, Some(lost))
+                if lost.lacks_secret && !self.request.lacks_secret =>
+            {
+                (KeyFate::Lost, Some(self.record_holder(lost)))
+            }
+            (Fate::Return, Some(lost)) if can_return(&lost) => match &self.request.secret {
+                Some(secret) => (
+                    KeyFate::Present,
+                    Some(self.take_back(lost, &secret.plaintext)?),
+                ),
+                None => (KeyFate::Wanted, None),
+            },
             _ => (KeyFate::Lost, None),
+        };
+        let reported = match self.request.reported {
+            _ if !is_open && change.is_none() => 0,
+            0 => self.state.revision(),
+            // A reverted cluster uses revisions again.
+            earlier => earlier.min(self.state.revision()),
         };
         Ok(Answer {
             fate,
             is_decided: matches!(fate, KeyFate::Present | KeyFate::Retired),
+            reported,
             change,
         })
     }
@@ -98,7 +122,9 @@ impl Offer {
                 let is_same = stored::text(&self.state, &retired).as_ref() == Some(digest);
                 Vec::from_iter(is_same.then(|| stored::revision(&self.state, &retired)))
             }
-            KeyId::Certificate(name, fingerprint) => self.writes(name, fingerprint)?,
+            KeyId::Certificate(name, fingerprint) => {
+                History::of(&self.context, &self.state).writes(name, fingerprint)?
+            }
         };
         revisions.push(stored::revision(&self.state, &self.id.record()));
         let copied = match self.request.written {
@@ -109,43 +135,12 @@ impl Offer {
         Ok(revisions.iter().any(|revision| *revision >= copied))
     }
 
-    /// The revisions that have written a certificate to any of its places. Clients look at the place that they know.
-    fn writes(&self, name: &CertificateName, fingerprint: &str) -> Result<Vec<u64>, Status> {
-        let history = History {
-            store: self.context.replica.store(),
-            state: &self.state,
-            keys: &self.context.keys,
+    fn note_superseded(&self, lost: &mut LostKey) -> Result<(), Status> {
+        let written = match self.request.written {
+            0 => u64::MAX,
+            written => written,
         };
-        let mut chains = history.chains(&name.previous(fingerprint, Certificate))?;
-        chains.extend(history.chains(&name.key(Certificate))?);
-        chains.extend(history.chains(&name.next(Certificate))?);
-        chains.retain(|(_, chain)| chain.info().fingerprint == fingerprint);
-        Ok(chains.iter().map(|(written, _)| written.get()).collect())
-    }
-
-    /// The version in use and the next one, as far as a lost version may have replaced them.
-    fn superseded(&self, name: &CertificateName) -> Result<Vec<String>, Status> {
-        let accepted = self.state.get(ACCEPTED_KEY.as_bytes());
-        let accepted = accepted.map_or(0, |entry| entry.meta.revision.get());
-        let loss = LastLoss {
-            revision: self.state.revision(),
-            lost_before: accepted.max(self.context.generation.revision()),
-        };
-        let mut superseded = Vec::new();
-        for place in [name.key(Certificate), name.next(Certificate)] {
-            if let Some(chain) = stored::chain_in(&self.state, &place)
-                && let fingerprint = &chain.info().fingerprint
-                && !loss.precedes(
-                    self.writes(name, fingerprint)?
-                        .into_iter()
-                        .min()
-                        .unwrap_or(0),
-                )
-            {
-                superseded.push(fingerprint.clone());
-            }
-        }
-        Ok(superseded)
+        superseded::note(&self.context, &self.state, &self.id, written, lost)
     }
 
     /// Whether the history of its time was pruned, and none was lost since.
@@ -159,8 +154,11 @@ impl Offer {
     }
 
     /// A client without the right to write must neither fill the store nor use up the numbers of a key.
-    fn record_loss(&self, retired: bool) -> Result<Change, Status> {
-        if open_records(&self.state, &self.id.range()).len() >= MAX_OPEN_RECORDS {
+    fn record_loss(&self, closed: Option<LostKey>, retired: bool) -> Result<Change, Status> {
+        let mut open = open_records(&self.state, &self.id.range());
+        // Those who only encrypt cannot crowd out a holder.
+        open.retain(|(_, lost)| self.request.lacks_secret || !lost.lacks_secret);
+        if open.len() >= MAX_OPEN_RECORDS {
             return Err(Reason::TooMany
                 .status("too many versions are lost; return or discard the others first"));
         }
@@ -170,30 +168,42 @@ impl Offer {
                 return Err(invalid(format!("{name} cannot have had version {number}")));
             }
         }
-        let lost = LostKey {
+        let mut lost = LostKey {
             state: LossState::Lost,
             holder: self.holder.clone(),
             derived: self.request.is_derived,
             retired,
-            supersedes: Vec::new(),
+            lacks_secret: self.request.lacks_secret,
+            supersedes: closed.map(|it| it.supersedes).unwrap_or_default(),
         };
+        self.note_superseded(&mut lost)?;
         Ok(self.change(lost, LossState::Lost))
+    }
+
+    /// This is the first client that can return the version.
+    fn record_holder(&self, lost: LostKey) -> Change {
+        let state = lost.state;
+        let lost = LostKey {
+            holder: self.holder.clone(),
+            lacks_secret: false,
+            derived: self.request.is_derived,
+            ..lost
+        };
+        self.change(lost, state)
     }
 
     /// The review of the write checks the secret's length, or that it is the key of the certificate.
     fn take_back(&self, mut lost: LostKey, secret: &[u8]) -> Result<Change, Status> {
-        if let KeyId::Certificate(name, _) = &self.id
-            && !lost.retired
-        {
-            lost.supersedes = self.superseded(name)?;
-        }
+        self.note_superseded(&mut lost)?;
         let is_derived = lost.derived;
         let mut change = self.change(lost, LossState::Returned);
         change.put_secret(self.id.place(), SecretBytes::new(secret.to_vec()));
         let is_genuine = match &self.id {
             KeyId::Named(name, number, wanted) => {
                 let key = transit::read(&self.state, name).map_err(invalid)?;
-                rotate_beyond(&mut change, &key, *number, is_derived)?;
+                if revival::needs_fresh_version(&key, *number) {
+                    transit::FreshVersion::above(&key, None, is_derived)?.add_to(&mut change);
+                }
                 digest(secret) == *wanted
             }
             KeyId::Certificate(name, fingerprint) => {
@@ -217,26 +227,6 @@ impl Offer {
         change.put(self.id.record(), lost.in_state(state));
         change
     }
-}
-
-/// Adds a new version if the returned one would otherwise encrypt.
-fn rotate_beyond(
-    change: &mut Change,
-    key: &KeyVersions,
-    returned: u32,
-    is_derived: bool,
-) -> Result<(), Status> {
-    if !revival::needs_fresh_version(key, returned) {
-        return Ok(());
-    }
-    let next = key.next_version(0, u64::MAX);
-    let next = next.ok_or_else(|| invalid(format!("{} has no version left", key.name)))?;
-    let secret = SymmetricKey::generate(&mut OsRandom).expose().to_vec();
-    change.put_secret(key.name.version_key(next), SecretBytes::new(secret));
-    if !key.versions.contains_key(&key.active) {
-        change.put(key.name.active_key(), active_value(next, is_derived));
-    }
-    Ok(())
 }
 
 /// For one named key or certificate.

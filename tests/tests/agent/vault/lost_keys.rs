@@ -142,6 +142,7 @@ async fn a_collision_is_reported_and_both_versions_decrypt_until_one_is_discarde
     let caller = served.caller("billing");
     let lost = caller.encrypt("lost").await;
     served.agent.kill();
+    let newer = back_up(&cluster, "newer").await;
 
     restore(&mut cluster, &older).await;
     // Earlier releases leave no gap when they create a key.
@@ -165,6 +166,11 @@ async fn a_collision_is_reported_and_both_versions_decrypt_until_one_is_discarde
             .stderr
             .contains("collides")
     );
+    let line = format!("backup restore {newer} --prefix holdfast/transit/billing-data/");
+    operator
+        .run(&line)
+        .await
+        .fails(1, &["collides", "kvd restore"]);
     assert_eq!(caller.decrypt(&lost).await, "lost");
     assert_eq!(caller.decrypt(&new).await, "iban");
 

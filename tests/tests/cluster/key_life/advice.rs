@@ -21,6 +21,10 @@ pub(super) fn follow(world: &mut World) {
             Right::Revoked => world.forget(service),
         }
     }
+    if world.model.sealed.is_some() {
+        // It cannot encrypt if the whole certificate is lost.
+        drop(world.seal());
+    }
     let entitled = Vec::from_iter((0..SERVICES).filter(|it| world.model.has_right(*it)));
     // A named key returns by itself, but a certificate must be issued first.
     let has_copy = entitled
@@ -76,7 +80,9 @@ fn decrypts_everything(world: &World, service: usize) -> Result<()> {
 fn answer(world: &mut World, finding: &Finding) -> Result<()> {
     match finding.id.as_str() {
         "key-lost" => return answer_loss(world, finding),
-        "key-superseded" => world.import(),
+        "key-superseded" if finding.solution.starts_with("kvctl certificate import") => {
+            world.import()
+        }
         "certificate-expiring" | "certificate-not-renewed" => world.rotate(),
         // The node remembers the attempts of a revoked service for this long.
         "client-refused" => world.pass(Duration::from_millis(FLEET_STALE_MS)),
@@ -101,9 +107,7 @@ fn answer(world: &mut World, finding: &Finding) -> Result<()> {
 
 fn answer_loss(world: &mut World, finding: &Finding) -> Result<()> {
     let versions = &world.model.versions;
-    let version = versions
-        .iter()
-        .position(|it| it.id.record().to_string() == finding.subject);
+    let version = world.model.lost_in(finding);
     let version = version.context("the lost version never existed")?;
     let lost = &versions[version];
     let id = lost.id.clone();
@@ -120,10 +124,8 @@ fn answer_loss(world: &mut World, finding: &Finding) -> Result<()> {
     match holder {
         Some(_) if !collides => return world.operator().decide(&id, LossState::Wanted),
         Some(holder) => world.rewrap(holder, &[version].into())?,
-        // The service that has reported it was revoked, or had it only in memory.
+        // The service that has reported it was revoked, had it only in memory, or only encrypts.
         None => {}
     }
-    world.operator().decide(&id, LossState::Discarded)?;
-    world.model.retire(version);
-    Ok(())
+    world.discard(version)
 }

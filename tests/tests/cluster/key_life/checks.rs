@@ -25,6 +25,7 @@ pub(super) fn all(world: &mut World) -> Result<()> {
             }
         }
         losses_are_reported(world)?;
+        superseded_version_is_reported(world)?;
     }
     for service in 0..SERVICES {
         if !world.services[service].is_running() {
@@ -117,18 +118,27 @@ fn losses_are_reported(world: &World) -> Result<()> {
     let model = &world.model;
     for service in world.working() {
         for version in &model.holders[service].must_have - &model.stored.all {
-            let record = model.versions[version].id.record().to_string();
             let findings = world.operator().findings();
             ensure!(
-                findings
-                    .iter()
-                    .any(|it| it.id == "key-lost" && it.subject == record),
+                findings.iter().any(|it| model.lost_in(it) == Some(version)),
                 "the cluster lacks #{version}, which service-{service} must keep (it decrypts: {}), but the findings are {findings:?}",
                 world.services[service]
                     .decrypt(&model.versions[version].probe)
                     .is_ok()
             );
         }
+    }
+    Ok(())
+}
+
+fn superseded_version_is_reported(world: &World) -> Result<()> {
+    if world.model.is_active_superseded() {
+        let findings = world.operator().findings();
+        let is_reported = findings.iter().any(|it| it.id.starts_with("key-"));
+        ensure!(
+            is_reported,
+            "a replaced version encrypts, but the findings are {findings:?}"
+        );
     }
     Ok(())
 }

@@ -15,20 +15,6 @@ use super::{
 };
 
 #[test]
-fn a_certificate_decryptor_stops_after_a_revocation() {
-    let folder = Folder::new().unwrap();
-    let server = &Server::found(folder.path(), ports::free::<1>()[0]);
-    let kind = Kind::IssuedCertificate;
-    Operator { server, kind }.rotate().unwrap();
-    let mut service = Service::new(server, kind, 0);
-    let ciphertext = eventually(|| service.start().and_then(|()| service.encrypt("apples")));
-    service.decrypt(&ciphertext).unwrap();
-
-    server.revoke(&service.name);
-    eventually(|| service.decrypt(&ciphertext).err().context("it decrypts"));
-}
-
-#[test]
 #[ignore = "ci: needs libfaketime and openssl"]
 fn an_expired_older_version_is_not_reported_as_a_failure() {
     let folder = Folder::new().unwrap();

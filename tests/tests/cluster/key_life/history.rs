@@ -4,8 +4,9 @@ use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use serde::{Deserialize, Serialize};
 
 use self::Step::{
-    BackUp, Deny, Encrypt, FollowAdvice, Forget, Import, ImportAgain, Job, Outage, PassDays,
-    Restore, Resume, Retire, Revoke, Rewrap, RollBack, Rotate, RotateNow, Start, Stop,
+    Archive, BackUp, Deny, Discard, Encrypt, FollowAdvice, Forget, Import, ImportAgain, Job,
+    Outage, PassDays, Restore, RestoreVersions, Resume, Retire, Revoke, Rewrap, RollBack, Rotate,
+    RotateNow, Seal, Start, Stop,
 };
 
 /// At its beginning, there is a backup, but no key, and no service runs.
@@ -32,6 +33,8 @@ pub(super) enum Step {
     Encrypt(usize),
     /// Starts, encrypts, and ends at once.
     Job(usize),
+    /// The same for the job that has no private key.
+    Seal,
     /// Encrypts the data of other versions again.
     Rewrap(usize),
     /// Adds a version, or creates the key if it is missing.
@@ -55,6 +58,12 @@ pub(super) enum Step {
     BackUp,
     /// Replaces the node with the last backup.
     Restore,
+    /// Makes a backup that only `RestoreVersions` uses.
+    Archive,
+    /// Brings the archived versions back into the running cluster.
+    RestoreVersions,
+    /// Gives up all versions that findings name as lost.
+    Discard,
     Outage,
     Resume,
     PassDays(u32),
@@ -95,7 +104,7 @@ fn episode(random: &mut StdRng, kind: Kind) -> Vec<Step> {
     let one = random.random_range(0..SERVICES);
     let other = (one + random.random_range(1..SERVICES)) % SERVICES;
     let version = random.random_range(0..3);
-    match random.random_range(0..13) {
+    match random.random_range(0..17) {
         0 => vec![Encrypt(one), Rotate, Rewrap(other), Retire(version)],
         1 => vec![Stop(one), Rotate, Encrypt(other), Outage, Start(one)],
         2 => vec![Forget(one), Rotate, Retire(0), Outage, Job(one), Resume],
@@ -107,6 +116,10 @@ fn episode(random: &mut StdRng, kind: Kind) -> Vec<Step> {
         8 => vec![Restore, FollowAdvice, RollBack(version), Encrypt(one)],
         9 => vec![Forget(one), Restore, Rotate, Outage, Job(one)],
         10 => vec![FollowAdvice, Retire(version), BackUp],
+        11 => vec![BackUp, Rotate, Seal, Restore, Seal, Discard],
+        12 => vec![BackUp, Rotate, Archive, Stop(one), Restore, RestoreVersions],
+        13 => vec![Seal, Archive, Rotate, Retire(0), Outage, Seal, Resume, Seal],
+        14 => vec![Rotate, Stop(one), Restore, Discard, Outage, Job(one)],
         _ => vec![single(random, kind), single(random, kind), Encrypt(one)],
     }
 }
@@ -114,7 +127,7 @@ fn episode(random: &mut StdRng, kind: Kind) -> Vec<Step> {
 fn single(random: &mut StdRng, kind: Kind) -> Step {
     let service = random.random_range(0..SERVICES);
     let version = random.random_range(0..3);
-    match random.random_range(0..21) {
+    match random.random_range(0..24) {
         0 => Start(service),
         1 => Stop(service),
         2 => Encrypt(service),
@@ -135,6 +148,9 @@ fn single(random: &mut StdRng, kind: Kind) -> Step {
         16 => Resume,
         17 => PassDays(35),
         18 | 19 => FollowAdvice,
+        20 => Seal,
+        21 => Discard,
+        22 => RestoreVersions,
         _ => Rotate,
     }
 }

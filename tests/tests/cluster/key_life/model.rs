@@ -4,6 +4,8 @@
 
 use std::collections::BTreeSet;
 
+use holdfast_client::Finding;
+
 use super::{
     history::{SERVICES, WITHOUT_CACHE},
     version::{Ciphertext, Version},
@@ -20,8 +22,10 @@ pub(super) struct Model {
     pub(super) chosen: BTreeSet<usize>,
     /// The first revision after the last restore, or 0.
     pub(super) restored_revision: u64,
-    /// The newest version that has come back from a service since the last restore.
-    returned: Option<usize>,
+    /// The version with which the sealer has last encrypted needed data.
+    pub(super) sealed: Option<usize>,
+    /// The newest lost version that has come back or was discarded since the last restore.
+    decided: Option<usize>,
     backup: Records,
     restores: usize,
 }
@@ -91,15 +95,15 @@ impl Model {
             stored.all.is_superset(&self.stored.all),
             "a version has vanished without a retirement"
         );
-        for &added in stored.all.difference(&self.stored.all) {
-            self.records.retired.remove(&added);
+        for added in &stored.all - &self.stored.all {
             if added >= first_new {
                 self.check_number(added);
             } else if !self.chosen.contains(&added) {
-                self.returned = self.returned.max(Some(added));
+                self.decide(added);
                 let encrypts = [stored.active, stored.waiting].contains(&Some(added));
                 assert!(!encrypts, "the returned #{added} encrypts");
             }
+            self.records.retired.remove(&added);
         }
         if let (Some(old), Some(new)) = (self.stored.active, stored.active)
             && old != new
@@ -138,17 +142,39 @@ impl Model {
     /// Whether the version in use had been replaced before a restore, perhaps because it had leaked.
     pub(super) fn is_active_superseded(&self) -> bool {
         let active = self.stored.active.filter(|it| !self.chosen.contains(it));
-        active.is_some() && active <= self.returned
+        active.is_some() && active <= self.decided
     }
 
-    pub(super) fn add_data(&mut self, service: usize, ciphertext: Ciphertext) -> usize {
+    fn decide(&mut self, version: usize) {
+        if !self.records.retired.contains(&version) {
+            self.decided = self.decided.max(Some(version));
+        }
+    }
+
+    pub(super) fn discard(&mut self, version: usize) {
+        self.decide(version);
+        self.retire(version);
+    }
+
+    /// The version whose loss a finding reports.
+    pub(super) fn lost_in(&self, finding: &Finding) -> Option<usize> {
+        let mut records = self.versions.iter().map(|it| it.id.record().to_string());
+        records.position(|it| finding.id == "key-lost" && it == finding.subject)
+    }
+
+    /// Without a service, it is from the sealer.
+    pub(super) fn add_data(&mut self, service: Option<usize>, ciphertext: Ciphertext) -> usize {
         let version = self
             .versions
             .iter()
             .position(|it| it.has_encrypted(&ciphertext));
         let version = version.expect("the cluster has had the version");
         println!("\t{} has #{version}", ciphertext.plaintext);
-        self.holders[service].used.insert(version);
+        if let Some(service) = service {
+            self.holders[service].used.insert(version);
+        } else {
+            self.sealed = Some(version);
+        }
         self.data.push(Data {
             ciphertext,
             version,
@@ -161,6 +187,7 @@ impl Model {
     pub(super) fn retire(&mut self, version: usize) {
         println!("\t#{version} is given up");
         self.stored.all.remove(&version);
+        self.sealed.take_if(|it| *it == version);
         self.records.retired.insert(version);
         for data in self.data.iter_mut().filter(|it| it.version == version) {
             data.is_needed = false;
@@ -179,7 +206,7 @@ impl Model {
         println!("\t{stored:?}");
         self.stored = stored;
         self.records = self.backup.clone();
-        self.returned = None;
+        self.decided = None;
         self.restores += 1;
         self.restored_revision = revision;
         for holder in &mut self.holders {

@@ -4,7 +4,8 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 use holdfast_client::{
-    Client, Expected, Finding, FleetEntry, ForgetOptions, PutOptions, Severity,
+    Client, Expected, Finding, FleetEntry, ForgetOptions, KeyRange, PutOptions, RestoreOptions,
+    Severity,
     certificates::{CertificatePurpose, CertificateVersion, IssueCertificate, KeyedCertificate},
     transit::{TransitError, TransitName},
 };
@@ -120,6 +121,17 @@ impl Operator<'_> {
                     client.certificates().retire(name, fingerprint, "").await?;
                 }
             }
+            Ok(())
+        })
+    }
+
+    pub(super) fn restore_versions(&self, backup: Vec<u8>) -> Result<()> {
+        self.server.call(async |client| {
+            let range = KeyRange::prefix(self.prefix());
+            client
+                .backups()
+                .restore(backup, range, RestoreOptions::default())
+                .await?;
             Ok(())
         })
     }

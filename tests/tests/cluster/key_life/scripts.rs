@@ -1,4 +1,4 @@
-//! Short histories, each of which fails without one rule.
+//! Short histories, each of which fails without the rules that it names.
 
 use super::{
     child,
@@ -6,8 +6,8 @@ use super::{
         History,
         Kind::{self, ImportedCertificate, IssuedCertificate, NamedKey},
         Step::{
-            self, BackUp, Encrypt, FollowAdvice, Forget, Job, Outage, PassDays, Restore, Retire,
-            Revoke, RollBack, Rotate, Start, Stop,
+            self, Archive, BackUp, Discard, Encrypt, FollowAdvice, Forget, Job, Outage, PassDays,
+            Restore, RestoreVersions, Resume, Retire, Revoke, RollBack, Rotate, Seal, Start, Stop,
         },
         WITHOUT_CACHE,
     },
@@ -24,25 +24,27 @@ fn run(kinds: &[Kind], steps: &[Step]) {
 
 #[test]
 #[ignore = "ci: needs libfaketime"]
-fn a_new_version_waits_for_a_stopped_holder() {
+fn a_new_version_waits_for_stopped_holders_unless_they_are_silent_and_have_no_cache() {
+    let short_job = [Job(1), Rotate, Start(1)];
+    let stopped = [
+        Stop(0),
+        Rotate,
+        Rotate,
+        Encrypt(1),
+        Outage,
+        Start(0),
+        Resume,
+    ];
+    let silent = [
+        Start(WITHOUT_CACHE),
+        Stop(WITHOUT_CACHE),
+        Rotate,
+        PassDays(1),
+    ];
     run(
         &[NamedKey, IssuedCertificate],
-        &[
-            Start(1),
-            Stop(0),
-            Rotate,
-            Rotate,
-            Encrypt(1),
-            Outage,
-            Start(0),
-        ],
+        &[&short_job[..], &stopped, &silent].concat(),
     );
-}
-
-#[test]
-#[ignore = "ci: needs libfaketime"]
-fn a_new_version_waits_for_the_cache_of_a_short_job() {
-    run(&[NamedKey, IssuedCertificate], &[Job(1), Rotate]);
 }
 
 #[test]
@@ -56,42 +58,13 @@ fn a_rollback_waits_for_a_holder_that_never_had_the_version() {
 
 #[test]
 #[ignore = "ci: needs libfaketime"]
-fn a_silent_holder_without_a_cache_delays_no_version() {
+fn a_retired_version_that_has_encrypted_in_an_outage_survives_an_earlier_discard_and_a_restore() {
+    let retired = [Start(1), Forget(0), Forget(1), Rotate, Retire(0), BackUp];
+    let discarded = [Outage, Encrypt(0), Discard];
+    let returned = [Outage, Job(1), FollowAdvice, Restore];
     run(
         &[NamedKey, IssuedCertificate],
-        &[
-            Start(WITHOUT_CACHE),
-            Stop(WITHOUT_CACHE),
-            Rotate,
-            PassDays(1),
-        ],
-    );
-}
-
-#[test]
-#[ignore = "ci: needs libfaketime"]
-fn a_retired_version_that_has_encrypted_in_an_outage_returns() {
-    run(
-        &[NamedKey, IssuedCertificate],
-        &[Forget(0), Rotate, Retire(0), Outage, Job(0)],
-    );
-}
-
-#[test]
-#[ignore = "ci: needs libfaketime"]
-fn a_returned_version_survives_a_backup_in_which_it_is_retired() {
-    run(
-        &[NamedKey, IssuedCertificate],
-        &[
-            Forget(0),
-            Rotate,
-            Retire(0),
-            BackUp,
-            Outage,
-            Job(0),
-            FollowAdvice,
-            Restore,
-        ],
+        &[&retired[..], &discarded, &returned].concat(),
     );
 }
 
@@ -101,6 +74,43 @@ fn new_data_gets_a_new_version_after_a_restore() {
     run(
         &Kind::ALL,
         &[BackUp, Rotate, Encrypt(0), Retire(0), Restore],
+    );
+}
+
+#[test]
+#[ignore = "ci: needs libfaketime"]
+fn a_new_version_follows_a_discard_and_is_reported_while_it_waits() {
+    run(
+        &[NamedKey, IssuedCertificate],
+        &[Start(1), BackUp, Forget(1), Rotate, Restore, Discard],
+    );
+}
+
+#[test]
+#[ignore = "ci: needs libfaketime"]
+fn a_new_version_follows_the_return_from_a_newer_backup() {
+    run(
+        &[NamedKey, IssuedCertificate],
+        &[BackUp, Forget(0), Rotate, Archive, Restore, RestoreVersions],
+    );
+}
+
+#[test]
+#[ignore = "ci: needs libfaketime"]
+fn a_job_that_only_encrypts_reports_a_retired_version_and_a_lost_certificate() {
+    run(
+        &[IssuedCertificate],
+        &[
+            Seal,
+            Forget(0),
+            Rotate,
+            Retire(0),
+            Outage,
+            Seal,
+            Resume,
+            Seal,
+            Restore,
+        ],
     );
 }
 

@@ -68,9 +68,13 @@ impl Server {
     }
 
     pub(super) fn back_up(&self) {
+        fs::write(self.folder.join("backup"), self.new_backup()).unwrap();
+    }
+
+    pub(super) fn new_backup(&self) -> Vec<u8> {
         let made = self.call(async |client| client.backups().create(None).await.unwrap());
         let file = self.folder.join("node/backups").join(made.backup.name);
-        fs::copy(file, self.folder.join("backup")).unwrap();
+        fs::read(file).unwrap()
     }
 
     /// Leaves the node stopped. Only `kvd` can keep the cluster's identity, with which services continue to run.
@@ -114,7 +118,7 @@ impl Server {
         self.call(async |client| client.access().revoke(identity(name)).await.unwrap());
     }
 
-    fn change_grant(&self, name: &str, add: &[&str], remove: &[&str]) {
+    pub(super) fn change_grant(&self, name: &str, add: &[&str], remove: &[&str]) {
         self.call(async |client| {
             client
                 .access()

@@ -94,11 +94,7 @@ impl Service {
     }
 
     async fn open(&self) -> Result<Keys> {
-        let options = ClientOptions {
-            request_timeout: REQUEST_TIMEOUT,
-            ..ClientOptions::default()
-        };
-        let client = Client::lazy(&self.context, options)?;
+        let client = client(&self.context)?;
         if self.kind == Kind::NamedKey {
             let mut loader = client.transit().key(NAME.parse()?, "test");
             if let Some(cache) = &self.cache {
@@ -122,6 +118,14 @@ impl Service {
             None => loader.instance(&self.name),
         }
     }
+}
+
+pub(super) fn client(context: &Context) -> Result<Client> {
+    let options = ClientOptions {
+        request_timeout: REQUEST_TIMEOUT,
+        ..ClientOptions::default()
+    };
+    Ok(Client::lazy(context, options)?)
 }
 
 /// Short, because calls wait this long during an outage. Those that must succeed are repeated.

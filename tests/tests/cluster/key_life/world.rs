@@ -7,6 +7,7 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 use holdfast_client::certificates::KeyedCertificate;
+use holdfast_model::lost_key::LossState;
 use holdfast_tests::harness::clock::Clock;
 
 use super::{
@@ -14,6 +15,7 @@ use super::{
     history::{Kind, SERVICES, Step, WITHOUT_CACHE},
     model::{Model, Right, Stored},
     operator::{Operator, self_signed},
+    sealer::Sealer,
     server::Server,
     service::Service,
     version::certificate_id,
@@ -24,6 +26,8 @@ pub(super) struct World {
     pub(super) services: [Service; SERVICES],
     pub(super) server: Server,
     pub(super) model: Model,
+    sealer: Sealer,
+    archive: Option<Vec<u8>>,
     clock: Clock,
     /// The identities expire soon after this.
     end: SystemTime,
@@ -33,12 +37,15 @@ pub(super) struct World {
 impl World {
     pub(super) fn new(kind: Kind, server: Server, clock: Clock) -> Self {
         let services = std::array::from_fn(|index| Service::new(&server, kind, index));
+        let sealer = Sealer::new(&server);
         server.back_up();
         Self {
             kind,
             services,
             server,
             model: Model::default(),
+            sealer,
+            archive: None,
             end: clock.now + 300 * DAY,
             clock,
             imports: Vec::new(),
@@ -54,6 +61,7 @@ impl World {
                 | Step::Stop(_)
                 | Step::Encrypt(_)
                 | Step::Job(_)
+                | Step::Seal
                 | Step::Rewrap(_)
                 | Step::Outage
                 | Step::Restore
@@ -72,6 +80,7 @@ impl World {
                 self.stop(service);
                 result?;
             }
+            Step::Seal => self.seal()?,
             Step::Rewrap(service) => {
                 let mut older = self.model.holders[service].must_have.clone();
                 older.retain(|it| Some(*it) != self.model.stored.active);
@@ -119,6 +128,17 @@ impl World {
                     .server
                     .call(async |client| client.cluster().status().await);
                 self.model.restore(stored, status.unwrap().revision);
+            }
+            Step::Archive => self.archive = Some(self.server.new_backup()),
+            Step::RestoreVersions => {
+                ensure!(self.model.stored.active.is_some(), "there is no key");
+                let archive = self.archive.clone().context("there is no archive")?;
+                self.operator().restore_versions(archive)?;
+            }
+            Step::Discard => {
+                let lost = self.reported_losses();
+                ensure!(!lost.is_empty(), "nothing is lost");
+                lost.into_iter().try_for_each(|it| self.discard(it))?;
             }
             Step::Outage => self.server.stop(),
             Step::Resume => {}
@@ -224,10 +244,46 @@ impl World {
         {
             self.observe();
         }
-        let version = self.model.add_data(service, ciphertext);
+        let version = self.model.add_data(Some(service), ciphertext);
         if has_the_key {
             self.model.holders[service].must_have.insert(version);
         }
+        Ok(())
+    }
+
+    /// Runs the sealer. Even if it fails, it must report that the cluster lacks the version of its last run.
+    pub(super) fn seal(&mut self) -> Result<()> {
+        ensure!(self.kind != Kind::NamedKey, "there is no certificate");
+        let sealed = eventually(|| {
+            let sealed = self.sealer.run(format!("text {}", self.model.data.len()));
+            self.observe();
+            if let Some(last) = self.model.sealed.filter(|_| self.server.is_running()) {
+                let is_known =
+                    self.model.stored.all.contains(&last) || self.reported_losses().contains(&last);
+                ensure!(
+                    is_known,
+                    "no finding says that the sealer's #{last} is lost"
+                );
+                self.model.sealed = None;
+            }
+            Ok(sealed)
+        });
+        self.model.add_data(None, sealed?);
+        Ok(())
+    }
+
+    pub(super) fn reported_losses(&self) -> Vec<usize> {
+        let findings = self.operator().findings();
+        findings
+            .iter()
+            .filter_map(|it| self.model.lost_in(it))
+            .collect()
+    }
+
+    pub(super) fn discard(&mut self, version: usize) -> Result<()> {
+        self.operator()
+            .decide(&self.model.versions[version].id, LossState::Discarded)?;
+        self.model.discard(version);
         Ok(())
     }
 

@@ -124,7 +124,12 @@ async fn stopped_services_hold_up_a_renewal_and_a_retirement_and_are_named() {
     let (_, advice) = status.trim_end().split_once("\n  kvctl ").unwrap();
     subject.run(&advice.replace(" ''", "=")).await.success();
     until_active(&subject).await;
-    subject.run("fleet forget --identity client/admin").await;
+    subject
+        .warns(
+            "fleet forget --identity client/admin",
+            &["stays", "fleet forget certificates/data/"],
+        )
+        .await;
 
     let retire = format!("certificate retire data {} --yes", first.as_str().unwrap());
     subject

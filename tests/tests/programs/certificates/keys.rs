@@ -102,6 +102,24 @@ async fn no_command_loses_an_encryption_key() {
         .fails(1, &["is revoked"]);
     subject.ok("certificate destroy data --yes").await;
     subject.run(restore).await.fails(1, &["was destroyed"]);
+
+    // Another purpose needs no --force, so it must not replace that option.
+    subject
+        .ok("certificate issue mail --purpose encryption --algorithm p256")
+        .await;
+    subject
+        .run("certificate export mail --key --out mail.pem")
+        .await
+        .success();
+    subject.ok("certificate destroy mail --yes").await;
+    let import = "certificate import mail --file mail.pem --purpose";
+    subject
+        .warns(&format!("{import} tls"), &["destroyed"])
+        .await;
+    subject
+        .run(&format!("{import} encryption"))
+        .await
+        .fails(1, &["--force"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

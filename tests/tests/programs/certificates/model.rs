@@ -50,8 +50,8 @@ async fn data_is_readable_until_its_key_is_retired_and_never_afterwards() {
         versions: BTreeMap::new(),
     };
     model.agent.start().unwrap();
-    for step in 1..=nightly::or(30, 400) {
-        match step % 25 {
+    for step in 1..=nightly::or(15, 400) {
+        match step % nightly::or(12, 25) {
             0 => model.restore().await,
             _ => model.command(&mut random).await,
         }

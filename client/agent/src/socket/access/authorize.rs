@@ -155,7 +155,12 @@ pub(super) fn offer_key(grants: &Grants, message: &Bytes) -> Result<(), Denial> 
     let record = Key::new(request.record).ok();
     let id = record.as_ref().and_then(KeyId::of_record);
     let id = id.ok_or(Denial::Invalid("the request names no version of a key"))?;
-    grants.reveal(&id.range())
+    match id {
+        KeyId::Certificate(..) if request.lacks_secret && request.secret.is_none() => {
+            grants.read(&id.range())
+        }
+        _ => grants.reveal(&id.range()),
+    }
 }
 
 /// Both branches need access, because the result shows which one was taken.

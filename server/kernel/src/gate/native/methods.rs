@@ -152,7 +152,7 @@ pub(super) const METHODS: &[Method] = &[
     Method::new("holdfast.v1.Escrow/Find", keys(&[List])).reads(),
     Method::new("holdfast.v1.Escrow/Report", keys(&[List])).reads(),
     Method::new("holdfast.v1.Escrow/CheckIn", keys(&[Write, Create])),
-    Method::new("holdfast.v1.LostKeys/Offer", keys(&[Reveal])),
+    Method::new("holdfast.v1.LostKeys/Offer", keys(&[Read])),
     Method::new("holdfast.v1.Monitoring/Health", Required::Certificate)
         .when_fenced()
         .on_witness(),

@@ -82,8 +82,8 @@ impl Planner<'_> {
         chain.check(self.now).map_err(invalid)?;
         let certificate =
             KeyedCertificate::new(chain, key.ok_or_else(|| unknown(name))?).map_err(invalid)?;
-        let may_revive = reuses_retired || template.settings.purpose != Purpose::Encryption;
-        let revival = self.check_revival(name, certificate.chain(), may_revive)?;
+        let encrypts = template.settings.purpose == Purpose::Encryption;
+        let revival = self.check_revival(name, certificate.chain(), encrypts, reuses_retired)?;
         let mut change = self.replace(name, &certificate, &template)?;
         change.warnings.extend(revival);
         if was_approved && approval::template(self.state, name).as_ref() != Some(&template) {
@@ -98,15 +98,16 @@ impl Planner<'_> {
         &self,
         name: &CertificateName,
         chain: &CertificateChain,
-        is_allowed: bool,
+        encrypts: bool,
+        reuses_retired: bool,
     ) -> Result<Option<String>, Status> {
-        let Some(retired) = self.history().revived(name, chain.info())? else {
+        let Some(retired) = self.history().revived(name, chain.info(), encrypts)? else {
             return Ok(None);
         };
         let what = format!(
             "this is the private key of version {retired} of {name}, which was retired or destroyed"
         );
-        if is_allowed {
+        if reuses_retired || !encrypts {
             return Ok(Some(format!("{what}; it is now stored again")));
         }
         Err(Reason::Destroyed.status(format!(

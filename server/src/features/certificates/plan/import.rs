@@ -55,7 +55,7 @@ impl Planner<'_> {
         (settings.purpose, settings.valid_seconds) = (purpose.unwrap_or(settings.purpose), 0);
         let is_expired = chain.info().not_after <= self.now;
         let encrypts = settings.purpose == Purpose::Encryption && !is_expired;
-        let revival = self.check_revival(name, &chain, reuses_retired || !encrypts)?;
+        let revival = self.check_revival(name, &chain, encrypts, reuses_retired)?;
         if settings.purpose == Purpose::Encryption && is_expired {
             let expired = KeyedCertificate::new(chain, key).map_err(invalid)?;
             let mut change = self.import_expired(name, &expired, &template, was_encryption)?;

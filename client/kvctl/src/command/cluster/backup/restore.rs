@@ -5,7 +5,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use holdfast_client::{RestoreOptions, RestoredKey, Revision, guarded_fs};
+use holdfast_client::{Reason, RestoreOptions, RestoredKey, Revision, WriteError, guarded_fs};
+use holdfast_model::{certificate::CertificateName, transit};
 use serde_json::json;
 
 use crate::{
@@ -81,7 +82,8 @@ impl Restore {
             trial.dry_run = true;
             let planned = backups
                 .restore(file.clone(), self.prefix.range(), trial)
-                .await?;
+                .await
+                .map_err(|error| explain(error, &self.prefix))?;
             for one in planned
                 .keys
                 .iter()
@@ -93,7 +95,8 @@ impl Restore {
                 }
             }
         }
-        let done = backups.restore(file, self.prefix.range(), options).await?;
+        let done = backups.restore(file, self.prefix.range(), options).await;
+        let done = done.map_err(|error| explain(error, &self.prefix))?;
         for warning in &done.warnings {
             session.output.warn(warning);
         }
@@ -138,6 +141,27 @@ impl Restore {
         });
         Ok(())
     }
+}
+
+/// Older nodes take the prefix of one version of a key literally, and find nothing.
+fn explain(mut error: WriteError, prefix: &Prefix) -> WriteError {
+    let prefix = prefix.to_string();
+    let folders = [
+        (transit::FOLDER, "/versions/"),
+        (CertificateName::PREFIX, "/previous/"),
+    ];
+    let names_version = folders
+        .iter()
+        .any(|(folder, part)| prefix.starts_with(folder) && prefix.contains(part));
+    if let WriteError::Refused {
+        reason: Reason::KeyMissing,
+        message,
+    } = &mut error
+        && names_version
+    {
+        *message += ". Nodes before version 0.2.3 say this even if the backup has that version; update them first";
+    }
+    error
 }
 
 fn read(file: &Path) -> io::Result<Vec<u8>> {

@@ -1,6 +1,10 @@
 //! `fleet forget`: deletes reports of services that no longer exist.
 
-use holdfast_client::{Client, ForgetOptions};
+use holdfast_client::{Client, ForgetOptions, Standing};
+use holdfast_model::{
+    advice::{forget_command, quoted},
+    certificate::{CertificateName, ENCRYPTS_ITEM},
+};
 use serde_json::json;
 
 use crate::{
@@ -49,15 +53,18 @@ pub(crate) struct Forget {
 impl Forget {
     pub(super) async fn run(self, session: &Session, client: &Client) -> Result<(), CommandError> {
         let options = ForgetOptions {
-            identity: self.identity,
-            instance: self.instance,
-            set: self.set,
+            identity: self.identity.clone(),
+            instance: self.instance.clone(),
+            set: self.set.clone(),
             stale: self.stale,
         };
         let forgotten = client
             .fleet()
             .forget(self.prefix.as_str().to_owned(), options)
             .await?;
+        if self.set.is_none() && CertificateName::PREFIX.starts_with(self.prefix.as_str()) {
+            self.warn_of_encryptors(session, client).await;
+        }
         if session.is_json() {
             return session.output.json(&json!({ "forgotten": forgotten }));
         }
@@ -65,5 +72,25 @@ impl Forget {
             .output
             .info(format_args!("{} deleted", count(forgotten, "report")));
         Ok(())
+    }
+
+    /// An encryptor has no private key that it could keep, so the cluster spares its report unless the prefix names it.
+    async fn warn_of_encryptors(&self, session: &Session, client: &Client) {
+        let Ok(fleet) = client.fleet().list(CertificateName::PREFIX).await else {
+            return;
+        };
+        for entry in fleet.entries {
+            let is_meant = self.identity.iter().all(|it| *it == entry.identity)
+                && self.instance.iter().all(|it| *it == entry.instance)
+                && (!self.stale || entry.standing() == Standing::Stale);
+            if is_meant && entry.report.items.iter().any(|it| it.name == ENCRYPTS_ITEM) {
+                let prefix = String::from_utf8_lossy(entry.report.subject.prefix());
+                session.output.warn(format_args!(
+                    "the report of {} stays, because it keeps an encryption key from being retired; if its cache is gone, run `{}`",
+                    quoted(&entry.instance),
+                    forget_command(&prefix, &entry.identity, &entry.instance)
+                ));
+            }
+        }
     }
 }

@@ -63,6 +63,12 @@ impl ReturnKeys {
         }
         for loss in lost {
             match loss.decide(&client, LossState::Wanted).await {
+                Ok(()) if loss.record.lacks_secret => problems.push(format!(
+                    "no client has reported a copy of {}; start one that has decrypted with it, which then returns it, or restore \
+                     it with `kvctl backup restore FILE --prefix {}`",
+                    loss.id,
+                    loss.id.prefix()
+                )),
                 Ok(()) => wanted.push(loss),
                 // The others can still return.
                 Err(error @ (WriteError::Invalid { .. } | WriteError::Refused { .. })) => {
@@ -83,6 +89,7 @@ impl ReturnKeys {
         if problems.is_empty() || !returned.is_empty() {
             print(session, &returned, "is back, for decryption only")?;
         }
+        await_fresh_versions(session, &client, &returned).await;
         if problems.is_empty() {
             Ok(())
         } else {
@@ -103,6 +110,7 @@ impl DiscardKeys {
             prompt::confirm_unless(self.yes, &question)?;
             loss.decide(&client, LossState::Discarded).await?;
         }
+        await_fresh_versions(session, &client, &losses).await;
         print(session, &losses, "is discarded")
     }
 }
@@ -118,6 +126,31 @@ impl Loss {
             .put_with(self.id.record(), value, options)
             .await
             .map(drop)
+    }
+}
+
+/// Gives the cluster a moment to replace the versions that the lost ones supersede, and warns of those that still encrypt.
+async fn await_fresh_versions(session: &Session, client: &Client, decided: &[Loss]) {
+    let is_affected = |subject: &str| {
+        decided.iter().any(|loss| match &loss.id {
+            KeyId::Named(name, ..) => name.as_str() == subject,
+            KeyId::Certificate(name, _) => name.as_str() == subject,
+        })
+    };
+    let deadline = Instant::now() + ACTIVATION_TIMEOUT;
+    while let Ok(health) = client.cluster().health().await {
+        let mut findings = health.findings;
+        findings.retain(|it| it.id == "key-superseded" && is_affected(&it.subject));
+        if findings.is_empty() || Instant::now() > deadline {
+            for finding in findings {
+                session.output.warn(format_args!(
+                    "{}; run `{}`",
+                    finding.description, finding.solution
+                ));
+            }
+            return;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -196,4 +229,5 @@ fn print(session: &Session, losses: &[Loss], outcome: &str) -> Result<(), Comman
 }
 
 const RETURN_TIMEOUT: Duration = Duration::from_secs(30);
+const ACTIVATION_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);

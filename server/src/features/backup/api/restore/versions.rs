@@ -12,19 +12,24 @@ use holdfast_kernel::{
     status::{Reason, invalid},
 };
 use holdfast_model::{
-    certificate::{CertificateName, CertificatePart as Part, CertificatePurpose, approval_key},
+    certificate::{CertificateName, CertificatePart as Part, approval_key},
     key_life::revival,
-    transit::{TransitName, active_value},
+    lost_key::{KeyId, LossState, LostKey},
+    transit::TransitName,
 };
 use holdfast_pki::CertificateChain;
 use holdfast_proto::{Key, KeyRange, Value};
-use holdfast_seal::{OsRandom, SecretBytes, SymmetricKey};
+use holdfast_seal::{SecretBytes, transit::digest};
 use tonic::Status;
 
 use super::{Draft, Planner, was_destroyed};
 use crate::features::{
-    certificates::{history::History, stored},
-    transit,
+    certificates::{
+        history::History,
+        stored::{self, is_for_encryption},
+    },
+    lost_keys::{self, superseded},
+    transit::{self, FreshVersion},
 };
 
 /// The versions in a backup that a range selects.
@@ -85,6 +90,7 @@ pub(super) fn plan(
         planner,
         state,
         draft,
+        collisions: Vec::new(),
     };
     let mut settled = Vec::new();
     for (name, numbers) in &selected.named {
@@ -99,6 +105,14 @@ pub(super) fn plan(
             returns.check_whole_certificate(name, versions)?;
         }
     }
+    let collisions = returns.collisions;
+    if draft.plan.is_empty() && !collisions.is_empty() {
+        return Err(invalid(format!(
+            "{}; nothing was changed",
+            collisions.join("; ")
+        )));
+    }
+    draft.warnings.extend(collisions);
     Ok(settled)
 }
 
@@ -106,6 +120,8 @@ struct Returns<'a> {
     planner: &'a Planner,
     state: &'a State,
     draft: &'a mut Draft,
+    /// Why versions cannot return.
+    collisions: Vec<String>,
 }
 
 impl Returns<'_> {
@@ -119,42 +135,55 @@ impl Returns<'_> {
         }
         let mut needs_fresh_version = false;
         for &number in numbers {
-            if self.named_version(name, number)? {
+            if self.named_version(name, number, saved.is_derived)? {
                 needs_fresh_version |= revival::needs_fresh_version(&present, number);
             }
         }
         if !needs_fresh_version {
             return Ok(());
         }
-        // The history of the backup may have continued, so its next numbers stay free.
-        let fresh = present
-            .next_version(0, u64::MAX)
-            .max(saved.next_version(0, u64::MAX));
-        let fresh = fresh.ok_or_else(|| invalid(format!("{name} has no version left")))?;
-        let secret = SymmetricKey::generate(&mut OsRandom).expose().to_vec();
-        self.put_secret(name.version_key(fresh), &SecretBytes::new(secret))?;
-        if !present.versions.contains_key(&present.active) {
-            self.put(name.active_key(), active_value(fresh, saved.is_derived));
+        let fresh = FreshVersion::above(&present, Some(&saved), saved.is_derived)?;
+        if let Some((key, value)) = fresh.activation {
+            self.put(key, value);
         }
-        Ok(())
+        self.put_secret(fresh.place, &fresh.secret)
     }
 
-    /// Returns whether the cluster lacks it. The review of the write refuses it if another version has its number.
-    fn named_version(&mut self, name: &TransitName, number: u32) -> Result<bool, Status> {
+    /// Returns whether it comes back.
+    fn named_version(
+        &mut self,
+        name: &TransitName,
+        number: u32,
+        is_derived: bool,
+    ) -> Result<bool, Status> {
         let key = name.version_key(number);
-        let then = self
-            .planner
-            .backup
-            .get(key.as_bytes())
-            .expect("it was selected from the backup");
-        let Some(put) = self.planner.put(self.state, &key, then)? else {
+        let Some(secret) = self.planner.saved_secret(self.state, &key)? else {
             return Ok(false);
         };
-        let record = self.state.get(name.retired_key(number).as_bytes());
-        if record.is_some() || was_destroyed(self.state, &key, then) {
-            self.warn_of_retired(&format!("version {number} of the key {name}"));
+        let saved = digest(secret.expose());
+        let id = KeyId::Named(name.clone(), number, saved.clone());
+        let present = envelopes::open_current(&self.planner.context.keys, self.state, &key)?;
+        let present = present.map(|it| digest(it.expose()));
+        let retired = stored::text(self.state, &name.retired_key(number));
+        if present
+            .as_ref()
+            .or(retired.as_ref())
+            .is_some_and(|it| *it != saved)
+        {
+            self.collisions.push(format!(
+                "{id} cannot return, because it collides with another version of that number; to decrypt its data, restore \
+                 the backup as a separate cluster with `kvd restore`"
+            ));
+            return Ok(false);
         }
-        self.draft.plan.insert(key, Some(put));
+        if present.is_some() {
+            return Ok(false);
+        }
+        let then = self.planner.backup.get(key.as_bytes());
+        let is_retired =
+            retired.is_some() || then.is_some_and(|it| was_destroyed(self.state, &key, it));
+        self.record_return(&id, &key, is_retired, is_derived)?;
+        self.put_secret(key, &secret)?;
         Ok(true)
     }
 
@@ -178,9 +207,8 @@ impl Returns<'_> {
                 name.previous(fingerprint, Part::Certificate),
                 Value::Text(chain.to_pem()),
             );
-            if retired.contains(chain.info()) {
-                self.warn_of_retired(&format!("version {fingerprint} of the certificate {name}"));
-            }
+            let id = KeyId::Certificate(name.clone(), fingerprint.clone());
+            self.record_return(&id, key, retired.contains(chain.info()), false)?;
         }
         Ok(())
     }
@@ -205,10 +233,45 @@ impl Returns<'_> {
         )))
     }
 
-    fn warn_of_retired(&mut self, version: &str) {
-        self.draft.warnings.push(format!(
-            "{version} was retired and destroyed; this restore brings it back, only to decrypt"
-        ));
+    /// Tells the caller and the cluster what the return of a version means. The backup has its secret at `source`.
+    fn record_return(
+        &mut self,
+        id: &KeyId,
+        source: &Key,
+        retired: bool,
+        derived: bool,
+    ) -> Result<(), Status> {
+        let Planner {
+            context, backup, ..
+        } = self.planner;
+        let mut lost = lost_keys::record(self.state, id).unwrap_or(LostKey {
+            state: LossState::Returned,
+            holder: String::new(),
+            lacks_secret: false,
+            derived,
+            retired,
+            supersedes: Vec::new(),
+        });
+        superseded::note(
+            context,
+            self.state,
+            id,
+            stored::revision(backup, source),
+            &mut lost,
+        )?;
+        if retired {
+            self.draft.warnings.push(format!(
+                "{id} was retired and destroyed; this restore brings it back, only to decrypt"
+            ));
+        } else if !lost.supersedes.is_empty() {
+            self.draft.warnings.push(format!(
+                "{id} only decrypts; `kvctl check` shows key-superseded while a version that it had replaced still encrypts"
+            ));
+        }
+        if lost.is_open() || !lost.supersedes.is_empty() {
+            self.put(id.record(), lost.in_state(LossState::Returned));
+        }
+        Ok(())
     }
 
     fn put(&mut self, key: Key, value: Value) {
@@ -223,14 +286,6 @@ impl Returns<'_> {
     }
 
     fn history(&self) -> History<'_> {
-        History {
-            store: self.planner.context.replica.store(),
-            state: self.state,
-            keys: &self.planner.context.keys,
-        }
+        History::of(&self.planner.context, self.state)
     }
-}
-
-fn is_for_encryption(state: &State, name: &CertificateName) -> bool {
-    stored::settings(state, name).is_some_and(|it| it.purpose == CertificatePurpose::Encryption)
 }

@@ -1,0 +1,87 @@
+//! The version that a node adds to a named key, so that neither a returned nor a superseded one encrypts.
+
+use std::{sync::Arc, time::Instant};
+
+use holdfast_core::State;
+use holdfast_kernel::{admission::Actor, context::NodeContext, status::invalid};
+use holdfast_model::transit::{KeyVersions, active_value};
+use holdfast_proto::{Key, Value};
+use holdfast_seal::{OsRandom, SecretBytes, SymmetricKey};
+use tonic::Status;
+
+use crate::features::{
+    certificates::change::{Change, Origin},
+    lost_keys::superseded::{self, Need},
+};
+
+/// What must be written.
+pub(crate) struct FreshVersion {
+    pub(crate) place: Key,
+    pub(crate) secret: SecretBytes,
+    /// It does not wait if no other version can encrypt.
+    pub(crate) activation: Option<(Key, Value)>,
+}
+
+impl FreshVersion {
+    /// A lost history may have continued the key, or its copy in a backup, so the next numbers of both stay free.
+    pub(crate) fn above(
+        key: &KeyVersions,
+        saved: Option<&KeyVersions>,
+        is_derived: bool,
+    ) -> Result<Self, Status> {
+        let next = |key: &KeyVersions| {
+            let number = key.next_version(0, u64::MAX);
+            number.ok_or_else(|| invalid(format!("{} has no version left", key.name)))
+        };
+        let number = next(key)?.max(next(saved.unwrap_or(key))?);
+        let can_wait = key.versions.contains_key(&key.active);
+        Ok(Self {
+            place: key.name.version_key(number),
+            secret: SecretBytes::new(SymmetricKey::generate(&mut OsRandom).expose().to_vec()),
+            activation: (!can_wait)
+                .then(|| (key.name.active_key(), active_value(number, is_derived))),
+        })
+    }
+
+    pub(crate) fn add_to(self, change: &mut Change) {
+        change.put_secret(self.place, self.secret);
+        if let Some((key, value)) = self.activation {
+            change.put(key, value);
+        }
+    }
+}
+
+/// If this fails, the finding `key-superseded` stays.
+pub(super) async fn replace_superseded(context: &Arc<NodeContext>) {
+    let state = context.replica.store().view();
+    let keys = super::all(&state).filter_map(|(_, key)| key.ok());
+    let changes: Vec<_> = keys.filter_map(|key| replacement(&state, &key)).collect();
+    for change in changes {
+        let origin = Origin {
+            request: None,
+            actor: Actor::Node(context.author()),
+            note: "a lost version had replaced the active one".to_owned(),
+        };
+        if let Err(why) = change
+            .commit(context, &origin, Instant::now() + super::TIMEOUT)
+            .await
+        {
+            tracing::debug!(why = why.message(), "a named key has no fresh version yet");
+        }
+    }
+}
+
+fn replacement(state: &State, key: &KeyVersions) -> Option<Change> {
+    // A key that is being removed must not return.
+    if !key.versions.contains_key(&key.active)
+        || superseded::of_named_key(state, key)? != Need::FreshVersion
+    {
+        return None;
+    }
+    let mut change = Change::within(state, key.name.range());
+    change.requires_same(state, &key.name.version_key(key.active));
+    FreshVersion::above(key, None, key.is_derived)
+        .ok()?
+        .add_to(&mut change);
+    Some(change)
+}
