@@ -40,7 +40,8 @@ pub(super) fn follow(world: &mut World) {
         // Losses come first, because a restart ends the copies that are only in memory.
         let mut urgent = Vec::from_iter(findings.iter().filter(|it| it.id == "key-lost"));
         if urgent.is_empty() {
-            urgent.extend(findings.first());
+            // That finding only shows the effect of another one.
+            urgent.extend(findings.iter().find(|it| it.id != "certificate-not-served"));
         }
         for finding in urgent {
             println!("\t{}: {}", finding.id, finding.solution);
