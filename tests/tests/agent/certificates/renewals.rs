@@ -6,7 +6,6 @@ use std::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
-    time::Duration,
 };
 
 use holdfast_client::certificates::{CertificateChain, TrustedRoots};
@@ -96,10 +95,6 @@ impl Visitor {
                 Err(error) => self.problems.lock().push(format!("{error:#}")),
             }
             self.handshakes.fetch_add(1, Relaxed);
-            // Without a pause, each visitor and its service take a whole core.
-            if let Some(pause) = nightly::or(Some(Duration::from_millis(20)), None) {
-                tokio::time::sleep(pause).await;
-            }
         }
     }
 
