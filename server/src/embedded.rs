@@ -42,7 +42,7 @@ use std::{
 use holdfast_kernel::{
     dir::{DirError, KeyUnlock, Maker, NodeDir},
     identity::JoinToken,
-    listed::{Founding, ReplicaList},
+    listed::{Founding, ReplicaList, default_name},
 };
 use holdfast_proto::NodeName;
 use holdfast_seal::{Protector, RecoveryKey, SecretBytes};
@@ -50,7 +50,11 @@ use zeroize::Zeroizing;
 
 pub use self::error::{BootstrapError, EmbeddedError};
 use self::list::Shared;
-use crate::{init::InitOptions, join::JoinOptions, node::Node};
+use crate::{
+    init::InitOptions,
+    join::JoinOptions,
+    node::{IfRemoved, Node},
+};
 
 /// Opens or creates a replica.
 #[derive(Clone)]
@@ -129,24 +133,25 @@ impl Embedded {
     ///
     /// The lowest address founds the cluster, and only when every listed replica proves the secret, has the same list, and has
     /// neither a cluster nor a begun join. [`Node::is_new_cluster`] tells whether that has happened. A replica whose address has
-    /// changed keeps its data and its membership; change one at a time.
+    /// changed keeps its data and its membership, also if all addresses change. If the secret has changed too, the folder is a
+    /// copy, and needs [`Embedded::recover`]. A final newline is not part of the secret.
     pub fn cluster(
-        mut self,
+        self,
         secret: impl Into<String>,
         addresses: impl IntoIterator<Item = impl Into<String>>,
     ) -> Self {
-        self.origin = Origin::Listed(Shared {
+        self.with_origin(Origin::Listed(Shared {
             secret: secret.into(),
             addresses: addresses.into_iter().map(Into::into).collect(),
             founding: Founding::Unanimous,
-        });
-        self
+        }))
     }
 
     /// Makes secrets work from the first start. The recovery key, which opens backups, is derived from this secret. It has at
     /// least 32 random characters, differs from the cluster's secret, and is never stored.
     ///
-    /// If the cluster has another verified recovery key, that key stays, and the start logs a warning. The program also gets
+    /// If the cluster has another verified recovery key, that key stays, with a warning and a finding, until
+    /// [`Embedded::replace_recovery_key`]. The program also gets
     /// the role `revealer`, but only once, so an administrator can take it back.
     pub fn recovery_secret(mut self, secret: impl Into<String>) -> Self {
         self.recovery_secret = Some(Zeroizing::new(secret.into()));
@@ -154,16 +159,14 @@ impl Embedded {
     }
 
     /// If the folder is new, creates a cluster with this display name.
-    pub fn found(mut self, cluster: impl Into<String>) -> Self {
-        self.origin = Origin::Founded(cluster.into());
-        self
+    pub fn found(self, cluster: impl Into<String>) -> Self {
+        self.with_origin(Origin::Founded(cluster.into()))
     }
 
     /// If the folder is new, joins the cluster that created the token: see
     /// [`create_token`](holdfast_client::ClusterClient::create_token) and `kvctl member token`.
-    pub fn join(mut self, token: impl Into<String>) -> Self {
-        self.origin = Origin::Joins(token.into());
-        self
+    pub fn join(self, token: impl Into<String>) -> Self {
+        self.with_origin(Origin::Joins(token.into()))
     }
 
     /// Prefer [`Embedded::cluster`], which also opens the folders of this call. Here the first address founds a cluster
@@ -172,16 +175,15 @@ impl Embedded {
     /// Whoever knows the secret can add a replica at an address of the list that has never joined, or whose member an
     /// administrator has removed within the last day. So a replica that has lost its folder joins again after `kvctl member remove`.
     pub fn bootstrap(
-        mut self,
+        self,
         secret: impl Into<String>,
         replicas: impl IntoIterator<Item = impl Into<String>>,
     ) -> Self {
-        self.origin = Origin::Listed(Shared {
+        self.with_origin(Origin::Listed(Shared {
             secret: secret.into(),
             addresses: replicas.into_iter().map(Into::into).collect(),
             founding: Founding::Alone,
-        });
-        self
+        }))
     }
 
     /// Starts the replica.
@@ -190,7 +192,10 @@ impl Embedded {
     /// time limit, and logs a warning that says for whom. Dropping the future ends the wait. Other starts return before there is
     /// a leader: see [`Node::ready_within`].
     pub async fn start(self) -> Result<Node, EmbeddedError> {
-        start::start(&self).await
+        let (dir, listed) = self.prepare().await?;
+        let node = Node::start_or(dir, IfRemoved::Fail, listed).await?;
+        self.settle(&node).await?;
+        Ok(node)
     }
 
     /// The folder of the replica.
@@ -198,9 +203,18 @@ impl Embedded {
         &self.dir
     }
 
-    /// `None` if the folder has no replica yet.
+    fn with_origin(self, origin: Origin) -> Self {
+        if !matches!(self.origin, Origin::None) {
+            tracing::warn!(
+                "only the last call of `cluster`, `bootstrap`, `found` or `join` counts"
+            );
+        }
+        Self { origin, ..self }
+    }
+
+    /// `None` if the folder has no replica yet. The replica may be fenced.
     fn open(&self) -> Result<Option<NodeDir>, DirError> {
-        match NodeDir::open(&self.dir) {
+        match NodeDir::open_to_recover(&self.dir) {
             Ok(dir) => Ok(Some(dir)),
             Err(DirError::Missing { .. }) => Ok(None),
             Err(DirError::Unfinished { maker, .. }) if maker != Maker::Restore => Ok(None),
@@ -248,7 +262,7 @@ impl Embedded {
     fn node_name(&self) -> Result<NodeName, EmbeddedError> {
         let name = self.name.clone().unwrap_or_else(|| match &self.origin {
             Origin::Listed(shared) if shared.founding == Founding::Unanimous => {
-                list::default_name(self.own_address())
+                default_name(self.own_address())
             }
             _ => host_name(),
         });

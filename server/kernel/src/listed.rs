@@ -5,15 +5,22 @@
 //! serving as two clusters.
 
 pub mod greeting;
+pub(crate) mod unlisted;
 
 use holdfast_core::TokenDigest;
 
-use crate::identity::{CaPin, JoinToken, tls::verify::derived_cluster_id};
+use crate::{
+    dir::{DirError, NodeDir, starts::Site},
+    identity::{CaPin, JoinToken, tls::verify::derived_cluster_id},
+};
 
 /// The settings that all replicas share, and the place of this one.
 #[derive(Clone)]
 pub struct ReplicaList {
+    /// Of the secret as it was given. This replica proves that one, because earlier releases accept no other.
     secret: [u8; 32],
+    /// What it accepts: the secret without a final newline, and then with one.
+    spellings: [[u8; 32]; 4],
     /// The first address founds the cluster.
     pub addresses: Vec<String>,
     /// The address of this replica.
@@ -32,8 +39,11 @@ pub enum Founding {
 
 impl ReplicaList {
     pub fn new(secret: &str, addresses: Vec<String>, own: String, founding: Founding) -> Self {
+        let key = |text: &str| blake3::derive_key("holdfast 1 bootstrap secret", text.as_bytes());
+        let line = secret.trim_end_matches(['\r', '\n']);
         Self {
-            secret: blake3::derive_key("holdfast 1 bootstrap secret", secret.as_bytes()),
+            secret: key(secret),
+            spellings: [line, &format!("{line}\n"), &format!("{line}\r\n"), secret].map(key),
             addresses,
             own,
             founding,
@@ -65,19 +75,72 @@ impl ReplicaList {
     /// The token with which this replica asks the members at `endpoints` for its admission.
     pub fn token(&self, cluster: &greeting::Cluster, endpoints: Vec<String>) -> JoinToken {
         let ca_pin = CaPin::from_bytes(cluster.ca_pin);
-        JoinToken::derived(&cluster.id, ca_pin, endpoints, self.token_secret(&self.own))
+        JoinToken::derived(
+            &cluster.id,
+            ca_pin,
+            endpoints,
+            token_secret(&self.secret, &self.own),
+        )
     }
 
-    /// The digest of the token of an address, if it is listed.
-    pub(crate) fn token_digest(&self, address: &str) -> Option<TokenDigest> {
+    /// The digests of the tokens of an address, first that of this replica's spelling. None if it is not listed.
+    pub(crate) fn token_digests(&self, address: &str) -> Vec<TokenDigest> {
         let is_listed = self.addresses.iter().any(|listed| listed == address);
-        is_listed.then(|| TokenDigest::of(&self.token_secret(address)))
+        let keys = [&self.secret].into_iter().chain(&self.spellings);
+        keys.filter(|_| is_listed)
+            .map(|key| TokenDigest::of(&token_secret(key, address)))
+            .collect()
     }
 
-    fn token_secret(&self, address: &str) -> [u8; 16] {
-        let hash = blake3::keyed_hash(&self.secret, format!("join {address}").as_bytes());
-        let mut secret = [0; 16];
-        secret.copy_from_slice(&hash.as_bytes()[..16]);
-        secret
+    /// What a folder remembers of these settings.
+    pub fn site(&self) -> Site {
+        let digest = blake3::derive_key("holdfast 1 site", &self.spellings[0]);
+        Site {
+            secret_digest: hex::encode(digest),
+            addresses: self.addresses.clone(),
+        }
+    }
+
+    /// Whether a folder is a copy: it has had another secret, and none of these addresses.
+    pub fn is_copy(&self, dir: &NodeDir) -> Result<bool, DirError> {
+        let is_listed = |address: &String| self.addresses.contains(address);
+        // `kvd set-address` has declared a move.
+        if dir.moved_peers()?.values().any(is_listed) {
+            return Ok(false);
+        }
+        if let Some(site) = dir.starts()?.site {
+            let has_secret = site.secret_digest == self.site().secret_digest;
+            return Ok(!has_secret && !site.addresses.iter().any(is_listed));
+        }
+        // In a folder of an earlier release, the id shows the secret, unless the cluster has got another CA.
+        let (stored, members) = (dir.configuration(), dir.last_members());
+        let public_key = dir.authority_public_key()?;
+        let has_founded = |key| derived_cluster_id(key, &public_key) == stored.cluster_id;
+        let own = members
+            .get(stored.name.as_str())
+            .unwrap_or(&stored.advertise);
+        let has_address = members.values().chain([own]).any(is_listed);
+        Ok(!self.spellings.iter().any(has_founded) && !has_address)
     }
 }
+
+/// A name that is unique in the list: `10-0-0-1-7101` for `10.0.0.1:7101`.
+pub fn default_name(address: &str) -> String {
+    let words = address.split(|letter: char| !letter.is_ascii_alphanumeric());
+    let words: Vec<_> = words.filter(|word| !word.is_empty()).collect();
+    let name = words.join("-").to_ascii_lowercase();
+    if name.len() <= MAX_NAME_LENGTH {
+        return name;
+    }
+    let digest = &blake3::hash(address.as_bytes()).to_hex()[..8];
+    format!("{}{digest}", &name[..MAX_NAME_LENGTH - digest.len()])
+}
+
+fn token_secret(key: &[u8; 32], address: &str) -> [u8; 16] {
+    let hash = blake3::keyed_hash(key, format!("join {address}").as_bytes());
+    let mut secret = [0; 16];
+    secret.copy_from_slice(&hash.as_bytes()[..16]);
+    secret
+}
+
+const MAX_NAME_LENGTH: usize = 63;

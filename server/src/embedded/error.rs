@@ -53,6 +53,17 @@ pub enum EmbeddedError {
         /// The address in the folder.
         stored: String,
     },
+    /// The secret and all addresses differ from those with which the folder has run.
+    #[error(
+        "{} is a copy from another cluster, because its secret and all addresses of its list have changed; no other node was \
+         contacted. To make it a cluster of its own, call `Embedded::recover` or run `kvd recover` on one copy, and start the other \
+         replicas with empty folders. To move the cluster instead, change the addresses and the secret at separate starts",
+        .0.display()
+    )]
+    Copy(PathBuf),
+    /// The cluster has not accepted the new recovery key.
+    #[error("the replacement of the recovery key is not complete; repeat the call")]
+    RecoveryKey(#[source] Box<holdfast_client::WriteError>),
     /// A replacement needs the list of the replicas.
     #[error("`replace` needs the secret and the addresses of the replicas; call `cluster` first")]
     NoList,

@@ -40,7 +40,7 @@ pub(super) fn next_step(list: &ReplicaList, own: &Stage, before: &Answers, now: 
         let Some(Stage::Empty { start }) = stage else {
             return Step::Wait(format!(
                 "{address} knows of a cluster, but no listed replica has its data, so it needs a recovery: bring a folder \
-                 back, or call `Embedded::restore` on one replica. To found a new cluster, empty all folders"
+                 back, or call `Embedded::restore` or run `kvd restore` on one replica. To found a new cluster, empty all folders"
             ));
         };
         starts.push(*start);
@@ -55,12 +55,25 @@ pub(super) fn next_step(list: &ReplicaList, own: &Stage, before: &Answers, now: 
     ))
 }
 
+/// Whether a replica has a cluster or a begun join.
+pub(super) fn has_begun(answers: &Answers) -> bool {
+    let mut stages = answers.values().filter_map(Answer::stage);
+    stages.any(|stage| matches!(stage, Stage::Joining | Stage::Member(_)))
+}
+
 /// `None` if no cluster answers.
 fn join_existing(list: &ReplicaList, answers: &Answers) -> Option<Step> {
-    let mut clusters = BTreeMap::<&str, Vec<&str>>::new();
+    let all = answers.values().filter_map(Answer::cluster);
+    let has_rivals = all.filter(|cluster| cluster.can_admit).count() > 1;
+    let mut clusters = BTreeMap::<_, Vec<&str>>::new();
     for (address, answer) in answers {
         if let Some(cluster) = answer.cluster() {
-            clusters.entry(&cluster.id).or_default().push(address);
+            // Copies of an only member have the same id.
+            let alone = (has_rivals && cluster.members.len() == 1).then_some(address);
+            clusters
+                .entry((&cluster.id, alone))
+                .or_default()
+                .push(address);
         }
     }
     let members = clusters.values().max_by_key(|members| members.len())?;
@@ -76,7 +89,7 @@ fn join_existing(list: &ReplicaList, answers: &Answers) -> Option<Step> {
     let mut admitting = Vec::new();
     let mut chosen = None;
     let mut why = "has no majority; start its other replicas. If they have lost their folders, it needs a recovery: call \
-                   `Embedded::recover` on a replica that has its folder";
+                   `Embedded::recover` or run `kvd recover` on a replica that has its folder";
     for address in members {
         if let Answer::Replica(greeting) = &answers[*address]
             && let Stage::Member(cluster) = &greeting.stage

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, net::SocketAddr};
 use holdfast_kernel::{
     dir::configuration::is_wildcard,
     identity::authority::host_of,
-    listed::{Founding, ReplicaList},
+    listed::{Founding, ReplicaList, default_name},
 };
 use holdfast_proto::limits;
 
@@ -67,18 +67,6 @@ fn lowest_first(given: &[String]) -> Result<Vec<String>, BootstrapError> {
     Ok(addresses)
 }
 
-/// A name that is unique in the list: `10-0-0-1-7101` for `10.0.0.1:7101`.
-pub(super) fn default_name(address: &str) -> String {
-    let words = address.split(|letter: char| !letter.is_ascii_alphanumeric());
-    let words: Vec<_> = words.filter(|word| !word.is_empty()).collect();
-    let name = words.join("-").to_ascii_lowercase();
-    if name.len() <= MAX_NAME_LENGTH {
-        return name;
-    }
-    let digest = &blake3::hash(address.as_bytes()).to_hex()[..8];
-    format!("{}{digest}", &name[..MAX_NAME_LENGTH - digest.len()])
-}
-
 /// The default name, with a number if a member has taken that name to another address.
 pub(super) fn free_name(address: &str, members: &BTreeMap<String, String>) -> String {
     let numbered = (2..).map(|number| default_name(&format!("{address}-{number}")));
@@ -88,7 +76,6 @@ pub(super) fn free_name(address: &str, members: &BTreeMap<String, String>) -> St
 }
 
 const MIN_SECRET_CHARACTERS: usize = 32;
-const MAX_NAME_LENGTH: usize = 63;
 
 #[cfg(test)]
 mod tests {

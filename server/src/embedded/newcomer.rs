@@ -7,7 +7,7 @@ use std::{
 };
 
 use holdfast_kernel::{
-    dir::{Maker, NodeDir, UnfinishedDir},
+    dir::{Maker, NodeDir, UnfinishedDir, starts::Starts},
     identity::JoinToken,
     listed::{
         ReplicaList,
@@ -28,26 +28,18 @@ use crate::{
     node::bind,
 };
 
-/// A folder with a member.
-pub(super) struct Arrived {
-    pub(super) dir: NodeDir,
-    /// The starts that have agreed to the founding, if this start is one of them.
-    pub(super) founders: Vec<u64>,
-}
-
-impl From<NodeDir> for Arrived {
-    fn from(dir: NodeDir) -> Self {
-        let founders = Vec::new();
-        Self { dir, founders }
-    }
-}
-
-/// Founds the cluster or joins it, however long that takes.
+/// Founds the cluster or joins it, however long that takes. The replica answers with `joining` once it knows of a cluster.
 pub(super) async fn arrive(
     replica: &Embedded,
     list: &ReplicaList,
-    stage: Stage,
-) -> Result<Arrived, EmbeddedError> {
+    joining: Stage,
+) -> Result<NodeDir, EmbeddedError> {
+    let stage = match replica.interrupted() {
+        Some(Maker::Join) => joining.clone(),
+        _ => Stage::Empty {
+            start: rand::random(),
+        },
+    };
     replica.node_name()?;
     let (listener, _) = bind(&replica.listen_address()).await?;
     let (stage, current) = watch::channel(stage);
@@ -56,7 +48,7 @@ pub(super) async fn arrive(
         stage: Arc::new(move || current.borrow().clone()),
     };
     tokio::select! {
-        arrived = take_steps(replica, list, &stage) => arrived,
+        arrived = take_steps(replica, list, &stage, &joining) => arrived,
         never = answer_greetings(listener, greeter) => match never {},
     }
 }
@@ -65,28 +57,38 @@ async fn take_steps(
     replica: &Embedded,
     list: &ReplicaList,
     stage: &watch::Sender<Stage>,
-) -> Result<Arrived, EmbeddedError> {
+    joining: &Stage,
+) -> Result<NodeDir, EmbeddedError> {
     let first_stage = stage.borrow().clone();
+    let replaces = *joining == Stage::Replacing;
+    let mut is_new_address = None;
     let mut waiting = Waiting::new();
     let mut before = Answers::new();
     loop {
         let answers = greeting::ask_others(list).await;
         // Its disk may have been mounted meanwhile.
         if let Some(dir) = replica.open()? {
-            return Ok(dir.into());
+            return Ok(dir);
+        }
+        if replaces && founding::has_begun(&answers) {
+            stage.send_replace(Stage::Replacing);
         }
         let step = founding::next_step(list, &stage.borrow(), &before, &answers);
         let why = match step {
             Step::Wait(why) => why,
             Step::Found(founders) => {
                 tracing::warn!("no listed replica has any data, so this one founds a new cluster");
-                let dir = found(replica, list)?;
-                return Ok(Arrived { dir, founders });
+                let starts = Starts {
+                    founders,
+                    ..Starts::default()
+                };
+                return remember(found(replica, list)?, list, starts);
             }
             Step::Join(cluster, members) => {
-                if first_stage != Stage::Replacing {
-                    stage.send_replace(Stage::Joining);
-                }
+                stage.send_replace(joining.clone());
+                // After an interrupted join, the member at this address may be this replica.
+                let is_free = cluster.members.values().all(|taken| *taken != list.own);
+                let is_new = *is_new_address.get_or_insert(is_free || first_stage == *joining);
                 let mut named = replica.clone();
                 named
                     .name
@@ -101,7 +103,13 @@ async fn take_steps(
                         {
                             founders.clear();
                         }
-                        return Ok(Arrived { dir, founders });
+                        let starts = Starts {
+                            founders,
+                            by_secret: cluster.by_secret,
+                            replaces: replaces && is_new,
+                            ..Starts::default()
+                        };
+                        return remember(dir, list, starts);
                     }
                 }
             }
@@ -109,6 +117,18 @@ async fn take_steps(
         waiting.pause(why).await;
         before = answers;
     }
+}
+
+/// Stores how the member has joined. Without that, its folder counts as one of an earlier release, and it removes nobody.
+fn remember(
+    dir: NodeDir,
+    list: &ReplicaList,
+    mut starts: Starts,
+) -> Result<NodeDir, EmbeddedError> {
+    starts.site = Some(list.site());
+    starts.by_secret.insert(dir.configuration().id.0);
+    dir.update_starts(|stored| *stored = starts)?;
+    Ok(dir)
 }
 
 /// Creates the folder of the first replica.

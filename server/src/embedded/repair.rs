@@ -1,11 +1,11 @@
 //! What a program does before its start if one, most or all replicas have lost their folders.
 
-use std::{path::PathBuf, time::SystemTime};
+use std::{collections::BTreeMap, path::PathBuf, sync::LazyLock, time::SystemTime};
 
 use holdfast_kernel::{
-    dir::{Maker, NodeDir, UnfinishedDir},
+    dir::{DirError, Maker, NodeDir, UnfinishedDir, starts::Place},
     listed::{
-        Founding,
+        Founding, ReplicaList,
         greeting::{self, Stage},
     },
 };
@@ -20,6 +20,8 @@ use crate::{
 impl Embedded {
     /// Gives a replica that has lost its folder a new one: the cluster removes the member at this address, and admits a new
     /// member. Needs [`Embedded::cluster`], and waits for a majority of the others. Does nothing if the folder has a replica.
+    /// If no replica has a cluster, it takes part in the founding. At a new address, the started replica removes the silent
+    /// member that has left the list, once every listed address answers as a voter with the same list.
     ///
     /// The lost folder never starts again. That is why [`Embedded::start`] does not do this by itself: the disk may only be
     /// unmounted.
@@ -28,24 +30,69 @@ impl Embedded {
             .list()?
             .filter(|list| list.founding == Founding::Unanimous);
         let list = list.ok_or(EmbeddedError::NoList)?;
-        if self.open()?.is_none() {
-            newcomer::arrive(self, &list, Stage::Replacing).await?;
+        match self.open()? {
+            Some(dir) => dir.check_not_fenced()?,
+            None => drop(newcomer::arrive(self, &list, Stage::Replacing).await?),
         }
         Ok(())
     }
 
     /// Examines this replica, which must be stopped, after most of the others were lost for good. See [`crate::recover`].
+    ///
+    /// If the previous start of the folder has called this too, it logs a warning, and the recovery does nothing. A copy, whose
+    /// secret and addresses have all changed, becomes a cluster with a new id and CA.
     pub async fn recover(&self) -> Result<Recovery, RecoverError> {
         let mut dir = NodeDir::open_to_recover(&self.dir)?;
         dir.unlock_with(self.unlock());
-        Recovery::examine(dir).await
+        let list = self
+            .list()
+            .map_err(|error| RecoverError::List(Box::new(error)))?;
+        if let Some(list) = &list
+            && self.note_if_copy(&dir, list)?
+        {
+            return Recovery::examine(dir).await;
+        }
+        let generation = own_generation(&dir)?;
+        if dir.update_starts(|starts| starts.recover.call(*PROCESS, generation))? {
+            let repeated = Recovery::repeated(&dir)?;
+            tracing::warn!("{repeated}");
+            return Ok(repeated);
+        }
+        let moved = match &list {
+            Some(list) => find_members(&dir, list).await,
+            None => BTreeMap::new(),
+        };
+        let examined = Recovery::examine_with(dir, moved).await;
+        if examined.as_ref().is_err_and(RecoverError::is_refusal) {
+            NodeDir::open_without_data(&self.dir)?
+                .update_starts(|starts| starts.recover.refuse(*PROCESS))?;
+        }
+        examined
+    }
+
+    /// Returns whether the folder is a copy, and stores that for its recovery.
+    pub(super) fn note_if_copy(&self, dir: &NodeDir, list: &ReplicaList) -> Result<bool, DirError> {
+        let is_copy = list.founding == Founding::Unanimous && list.is_copy(dir)?;
+        let place = Place {
+            listen: self.listen_address(),
+            advertise: list.own.clone(),
+        };
+        dir.update_starts(|starts| starts.copy = is_copy.then_some(place))?;
+        Ok(is_copy)
     }
 
     /// Fills the empty folder of this replica from a backup, after all replicas were lost. [`Embedded::recovery_secret`] opens
     /// the backup. Call it on one replica; the others join when they start.
     ///
     /// The cluster gets a new id and CA, as with [`crate::restore`]. Refused while a listed replica serves a cluster.
+    /// If the folder comes from a restore already, this only logs a warning.
     pub async fn restore(&self, backup: impl Into<PathBuf>) -> Result<(), EmbeddedError> {
+        if NodeDir::open_without_lock(&self.dir).is_ok_and(|dir| is_restored(&dir)) {
+            tracing::warn!(
+                "`restore` does nothing, because this folder was restored already. Remove the call; to restore again, move the folder away"
+            );
+            return Ok(());
+        }
         let options = RestoreOptions {
             from: backup.into(),
             dir: self.dir.clone(),
@@ -76,3 +123,45 @@ impl Embedded {
         Ok(restored.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))?)
     }
 }
+
+/// Stores whether this start follows a call of [`Embedded::recover`].
+pub(super) fn note_start(dir: &NodeDir) -> Result<(), DirError> {
+    let generation = own_generation(dir)?;
+    dir.update_starts(|starts| starts.recover.start(*PROCESS, generation))
+}
+
+/// The revision of the folder's generation, if that has begun on this node.
+fn own_generation(dir: &NodeDir) -> Result<Option<u64>, DirError> {
+    let generation = dir.generation()?.content;
+    Ok((generation.node == dir.configuration().name.as_str()).then_some(generation.revision))
+}
+
+/// The listed addresses at which members of the folder's cluster answer, by name.
+async fn find_members(dir: &NodeDir, list: &ReplicaList) -> BTreeMap<String, String> {
+    let known = dir.last_members();
+    let new = list
+        .others()
+        .filter(|address| known.values().all(|known| known != *address));
+    let asking = new.map(|address| async move {
+        let answer = greeting::ask(list, address).await;
+        let cluster = answer
+            .cluster()
+            .filter(|it| it.id == dir.configuration().cluster_id)?;
+        Some((cluster.name_at(address)?.to_owned(), address.clone()))
+    });
+    futures::future::join_all(asking)
+        .await
+        .into_iter()
+        .flatten()
+        .collect()
+}
+
+/// The node has neither founded its cluster nor joined it: a join names the cluster after its id. This also holds for earlier
+/// releases, and needs no write that a loss of power could separate from the restore.
+fn is_restored(dir: &NodeDir) -> bool {
+    let stored = dir.configuration();
+    !stored.founder && stored.cluster_id.get(..8) != Some(&stored.cluster_name)
+}
+
+/// Process ids repeat, above all in containers.
+static PROCESS: LazyLock<u64> = LazyLock::new(rand::random);

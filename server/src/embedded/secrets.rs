@@ -18,15 +18,48 @@ use holdfast_kernel::health::DAY_MS;
 use holdfast_proto::{RequestId, SessionId};
 use holdfast_seal::RecoveryKey;
 
-use super::waiting::Waiting;
+use super::{Embedded, EmbeddedError, waiting::Waiting};
 use crate::node::{Node, StartError};
 
 /// What remains to be done.
 enum Step {
-    /// Makes the program's key the recovery key, in place of this unverified one.
+    /// Makes the program's key the recovery key, in place of this one.
     SetKey(Option<Arc<Recovery>>),
     Verify(Arc<Recovery>),
     Grant,
+}
+
+impl Embedded {
+    /// Makes the secret of [`Embedded::recovery_secret`] open all later backups, in place of a secret that has leaked or is
+    /// lost. `node` is the running replica. Waits for a majority, and does nothing if the cluster has this key already.
+    ///
+    /// Earlier backups still open with the earlier secret, and only with that one.
+    pub async fn replace_recovery_key(&self, node: &Node) -> Result<(), EmbeddedError> {
+        let key = self
+            .recovery_key()?
+            .ok_or(EmbeddedError::RecoverySecret("is missing"))?;
+        let context = node.context();
+        loop {
+            Waiting::new().until_ready(node).await?;
+            if context.barrier(Instant::now() + TIMEOUT).await.is_err() {
+                continue;
+            }
+            let before = context.read(|state| state.recovery().cloned());
+            let step = match before.clone() {
+                Some(own) if is_same(&own, &key) && own.verified_at.is_some() => break,
+                Some(own) if is_same(&own, &key) => Step::Verify(own),
+                other => Step::SetKey(other),
+            };
+            // Another instance may have been faster.
+            if let Err(error) = take(step, &node.client(), &key).await {
+                drop(context.barrier(Instant::now() + TIMEOUT).await);
+                if context.read(|state| state.recovery() == before.as_ref()) {
+                    return Err(EmbeddedError::RecoveryKey(Box::new(error)));
+                }
+            }
+        }
+        Ok(enable(node, key).await?)
+    }
 }
 
 /// Returns when secrets work, or when an administrator has decided otherwise.
@@ -54,22 +87,17 @@ pub(super) async fn enable(node: &Node, key: RecoveryKey) -> Result<(), StartErr
             }
         }
     }
-    match context.read(|state| state.recovery().cloned()) {
-        Some(recovery) if !is_same(&recovery, &key) => tracing::warn!(
-            "the cluster keeps another recovery key, so the secret given to `Embedded::recovery_secret` does not open its \
-             backups; keep the earlier secret or shares"
-        ),
-        // The start shows that the secret is not lost, which spares the operator the yearly verification.
-        Some(recovery) if is_due(&recovery, context.replica.now_ms()) => {
-            let health = node.health();
-            node.run_in_background(|_| async move {
-                while health.ready().is_err() {
-                    tokio::time::sleep(TIMEOUT).await;
-                }
-                drop(client.keyring().verify_key(&key, None).await);
-            });
-        }
-        _ => {}
+    *context.program.recovery_key.lock() = Some(key.public().as_bytes().to_vec());
+    let own = context.read(|state| state.recovery().filter(|it| is_same(it, &key)).cloned());
+    // The start shows that the secret is not lost, which spares the operator the yearly verification.
+    if own.is_some_and(|own| is_due(&own, context.replica.now_ms())) {
+        let health = node.health();
+        node.run_in_background(|_| async move {
+            while health.ready().is_err() {
+                tokio::time::sleep(TIMEOUT).await;
+            }
+            drop(client.keyring().verify_key(&key, None).await);
+        });
     }
     Ok(())
 }
@@ -96,14 +124,15 @@ fn next_step(state: &State, key: &RecoveryKey) -> Option<Step> {
 
 async fn take(step: Step, client: &Client, key: &RecoveryKey) -> Result<(), WriteError> {
     match step {
-        Step::SetKey(unverified) => {
+        Step::SetKey(old) => {
             let new = NewRecovery {
                 set: Bytes::copy_from_slice(key.set().as_bytes()),
                 public_key: Bytes::copy_from_slice(key.public().as_bytes()),
                 shares: 1,
                 threshold: 1,
-                replaces: unverified.as_ref().map(|it| it.set.clone()),
+                replaces: old.as_ref().map(|it| it.set.clone()),
             };
+            let unverified = old.filter(|old| old.verified_at.is_none());
             let id = unverified.as_deref().map(decision_about);
             client.keyring().init_recovery_as(new, id).await.map(drop)
         }

@@ -4,107 +4,137 @@ use std::{collections::BTreeMap, time::SystemTime};
 
 use holdfast_kernel::{
     context::listed::Listed,
-    dir::{Maker, NodeDir},
+    dir::{NodeDir, configuration::NodeConfiguration},
     listed::{
         Founding, ReplicaList,
-        greeting::{self, Answer, Stage},
+        greeting::{self, Stage},
     },
 };
 
 use super::{
-    BootstrapError, Embedded, EmbeddedError, JOIN_TIMEOUT, Origin, bootstrap,
-    newcomer::{self, Arrived},
-    secrets,
-    waiting::Waiting,
+    BootstrapError, Embedded, EmbeddedError, JOIN_TIMEOUT, Origin, bootstrap, newcomer, repair,
+    secrets, waiting::Waiting,
 };
-use crate::{
-    init::init,
-    join::join,
-    node::{IfRemoved, Node},
-};
+use crate::{init::init, join::join, node::Node, recover::knows_no_other_node};
 
-pub(super) async fn start(replica: &Embedded) -> Result<Node, EmbeddedError> {
-    let list = replica.list()?;
-    let recovery_key = replica.recovery_key()?;
-    let mut arrived = match replica.open()? {
-        Some(dir) => dir.into(),
-        None => create(replica, list.as_ref()).await?,
-    };
-    arrived.dir.unlock_with(replica.unlock());
-    let node = match list {
-        Some(list) if list.founding == Founding::Unanimous => {
-            start_with_majority(replica, list, arrived).await?
+impl Embedded {
+    /// Everything before the start of the node: opens the folder, or founds or joins the cluster.
+    pub(crate) async fn prepare(&self) -> Result<(NodeDir, Option<Listed>), EmbeddedError> {
+        let list = self.list()?;
+        self.recovery_key()?;
+        let mut dir = match self.open()? {
+            Some(dir) => dir,
+            None => create(self, list.as_ref()).await?,
+        };
+        // Also if the start fails, or a fenced folder could never be recovered again.
+        repair::note_start(&dir)?;
+        dir.check_not_fenced()?;
+        dir.unlock_with(self.unlock());
+        let Some(list) = list else {
+            return Ok((dir, None));
+        };
+        if self.note_if_copy(&dir, &list)? {
+            let alone = knows_no_other_node(dir).await;
+            dir = alone.ok_or_else(|| EmbeddedError::Copy(self.dir.clone()))?;
         }
-        list => start_as_stored(replica, list, arrived).await?,
-    };
-    if let Some(key) = recovery_key {
-        secrets::enable(&node, key).await?;
+        match list.founding {
+            Founding::Unanimous => follow_list(self, &list, &mut dir).await?,
+            Founding::Alone => refuse_second_cluster(&list, &dir).await?,
+        }
+        let listed = Listed {
+            founders: dir.update_starts(|starts| std::mem::take(&mut starts.founders))?,
+            is_forming: list.founding == Founding::Unanimous && dir.awaits_majority(),
+            list,
+        };
+        Ok((dir, Some(listed)))
     }
-    Ok(node)
+
+    /// Everything after it: the first wait for a majority, the secrets, and the report of ignored arguments.
+    pub(crate) async fn settle(&self, node: &Node) -> Result<(), EmbeddedError> {
+        let context = node.context();
+        if context.listed.iter().any(|listed| listed.is_forming) {
+            Waiting::new().until_ready(node).await?;
+        }
+        if let Some(key) = self.recovery_key()? {
+            secrets::enable(node, key).await?;
+        }
+        let program = &context.program;
+        program
+            .overruled
+            .get_or_init(|| self.overruled_by(node.dir().configuration()));
+        for ignored in context.read(|state| program.ignored_arguments(state)) {
+            tracing::warn!("{ignored}");
+        }
+        Ok(())
+    }
+
+    /// Describes the arguments that only a new folder would follow.
+    fn overruled_by(&self, stored: &NodeConfiguration) -> Vec<String> {
+        let mut overruled = Vec::new();
+        for (argument, given, kept) in [
+            ("name", &self.name, stored.name.as_str()),
+            ("listen", &self.listen, &stored.listen),
+            ("advertise", &self.advertise, &stored.advertise),
+            ("etcd", &self.etcd, stored.etcd.as_deref().unwrap_or("none")),
+        ] {
+            if let Some(given) = given.as_ref().filter(|given| *given != kept) {
+                let advice = match argument {
+                    "name" => "a member keeps its name, so pass that one",
+                    "etcd" => "change it in node.toml",
+                    _ => "only `Embedded::cluster` changes its address",
+                };
+                overruled.push(format!(
+                    "`{argument}` is {given}, but the folder has {kept}; {advice}"
+                ));
+            }
+        }
+        if self.passphrase.is_some() && stored.key_protector != self.key_protector() {
+            overruled.push(LATE_PASSPHRASE.to_owned());
+        }
+        overruled
+    }
 }
 
-async fn create(replica: &Embedded, list: Option<&ReplicaList>) -> Result<Arrived, EmbeddedError> {
+async fn create(replica: &Embedded, list: Option<&ReplicaList>) -> Result<NodeDir, EmbeddedError> {
     let now = SystemTime::now();
     let dir = match (&replica.origin, list) {
         (_, Some(list)) if list.founding == Founding::Unanimous => {
-            let stage = match replica.interrupted() {
-                Some(Maker::Join) => Stage::Joining,
-                _ => Stage::Empty {
-                    start: rand::random(),
-                },
-            };
-            return newcomer::arrive(replica, list, stage).await;
+            newcomer::arrive(replica, list, Stage::Joining).await?
         }
         (_, Some(list)) => bootstrap::found_or_join(replica, list).await?,
         (Origin::Founded(cluster), None) => init(&replica.init_options(cluster)?, now)?,
         (Origin::Joins(token), None) => {
-            join(&replica.join_options(token.parse()?, JOIN_TIMEOUT)?, now).await?
+            let dir = join(&replica.join_options(token.parse()?, JOIN_TIMEOUT)?, now).await?;
+            dir.update_starts(|starts| starts.by_token = true)?;
+            dir
         }
         (_, None) => return Err(EmbeddedError::Missing(replica.dir.clone())),
     };
-    Ok(dir.into())
+    Ok(dir)
 }
 
 /// For [`Embedded::cluster`].
-async fn start_with_majority(
+async fn follow_list(
     replica: &Embedded,
-    list: ReplicaList,
-    Arrived { mut dir, founders }: Arrived,
-) -> Result<Node, EmbeddedError> {
-    follow_address(replica, &mut dir)?;
+    list: &ReplicaList,
+    dir: &mut NodeDir,
+) -> Result<(), EmbeddedError> {
+    follow_address(replica, dir)?;
     let is_minority = !list.is_majority(dir.last_members().len());
-    if !dir.has_log() || (is_minority && sees_other_cluster(&list, &dir).await) {
+    if !dir.has_log() || (is_minority && sees_other_cluster(list, dir).await) {
         dir.set_awaits_majority(true)?;
     }
-    let must_wait = dir.awaits_majority();
-    let node = Node::start_or(dir, IfRemoved::Fail, Some(Listed { list, founders })).await?;
-    if must_wait {
-        Waiting::new().until_ready(&node).await?;
-    }
-    Ok(node)
+    Ok(())
 }
 
-/// For the other ways to start, which take the addresses from the folder.
-async fn start_as_stored(
-    replica: &Embedded,
-    list: Option<ReplicaList>,
-    Arrived { dir, founders }: Arrived,
-) -> Result<Node, EmbeddedError> {
-    let stored = &dir.configuration().listen;
-    if let Some(given) = replica.listen.as_ref().filter(|given| *given != stored) {
-        tracing::warn!(
-            "this replica listens on {stored}, not on {given}; only `Embedded::cluster` changes its address"
-        );
-    }
+/// For [`Embedded::bootstrap`].
+async fn refuse_second_cluster(list: &ReplicaList, dir: &NodeDir) -> Result<(), EmbeddedError> {
     let is_alone = dir.configuration().founder && dir.last_members().len() < 2;
-    if let Some(list) = list.as_ref().filter(|_| is_alone)
-        && sees_other_cluster(list, &dir).await
-    {
+    if is_alone && sees_other_cluster(list, dir).await {
         dir.set_awaits_majority(true)?;
         return Err(BootstrapError::SecondCluster.into());
     }
-    let listed = list.map(|list| Listed { list, founders });
-    Ok(Node::start_or(dir, IfRemoved::Fail, listed).await?)
+    Ok(())
 }
 
 /// Stores a changed address. The running node announces it to the others.
@@ -127,6 +157,13 @@ fn follow_address(replica: &Embedded, dir: &mut NodeDir) -> Result<(), EmbeddedE
 
 async fn sees_other_cluster(list: &ReplicaList, dir: &NodeDir) -> bool {
     let answers = greeting::ask_others(list).await;
-    let mut clusters = answers.values().filter_map(Answer::cluster);
-    clusters.any(|cluster| cluster.id != dir.configuration().cluster_id)
+    let own = dir.configuration();
+    answers.iter().any(|(address, answer)| {
+        answer.cluster().is_some_and(|it| {
+            it.id != own.cluster_id || it.is_apart_from(address, own.name.as_str(), |_| true)
+        })
+    })
 }
+
+const LATE_PASSPHRASE: &str = "the passphrase does not protect the keys, because the folder was created without it; to protect \
+    them, replace the replicas one at a time with empty folders, or restore a backup";

@@ -5,6 +5,7 @@
 mod bootstrap;
 mod clones;
 mod connection;
+mod end;
 mod health;
 mod member_file;
 mod metric_help;
@@ -58,9 +59,10 @@ pub struct Node {
     local: mpsc::Sender<connection::Local>,
     tasks: TaskTracker,
     bootstrap: JoinHandle<()>,
+    if_removed: IfRemoved,
 }
 
-/// What a node does that learns at its start that it was removed.
+/// What a node does that learns that it was removed or fenced.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum IfRemoved {
     /// It runs only to say so.
@@ -214,6 +216,9 @@ impl Node {
                 .as_ref()
                 .map_or_else(String::new, |(_, address)| configuration.etcd_url(*address)),
         }));
+        if if_removed == IfRemoved::Fail {
+            context.program.set_without_unit();
+        }
         let is_only_voter = context.replica.status().voters == [context.id].into();
         context
             .lacks_quorum
@@ -266,6 +271,7 @@ impl Node {
             local,
             tasks,
             bootstrap,
+            if_removed,
         })
     }
 
@@ -374,31 +380,6 @@ impl Node {
         is_empty()
     }
 
-    /// Waits until the node stops unexpectedly, and returns the reason.
-    pub async fn wait(&self) -> Stopped {
-        let ended = |what: &str| Stopped {
-            why: format!("its {what} stopped; see the log"),
-        };
-        tokio::select! {
-            why = self.replica_failed() => Stopped { why },
-            () = self.serving.ended() => ended("services"),
-            () = self.etcd_ended() => ended("etcd API"),
-        }
-    }
-
-    /// Waits until the replica fails, and returns the reason. Never returns on a fenced node, which stops its replica on
-    /// purpose and keeps running to report why, unless it is a clone.
-    async fn replica_failed(&self) -> String {
-        let mut failure = self.context.replica.failure();
-        let failed = failure.wait_for(Option::is_some).await;
-        let why = failed.ok().and_then(|why| why.clone());
-        if let Some(why) = self.context.fence.reason() {
-            self.context.instance.refused.cancelled().await;
-            return why.to_string();
-        }
-        why.unwrap_or_else(|| "its replica has stopped".to_owned())
-    }
-
     /// Stops the node: transfers leadership, completes pending requests, ends watches with a hint to use another node, and
     /// marks the shutdown as clean.
     pub async fn shutdown(self) {
@@ -427,13 +408,6 @@ impl Node {
         }
         self.serving.end(CLOSE_TIMEOUT).await;
         tracing::info!(node = %self.context.name, "the node has stopped");
-    }
-
-    async fn etcd_ended(&self) {
-        match &self.etcd {
-            Some(etcd) => etcd.serving.ended().await,
-            None => std::future::pending().await,
-        }
     }
 
     async fn transfer_leadership(&self) {

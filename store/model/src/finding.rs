@@ -87,6 +87,8 @@ pub const IDS: &[&str] = &[
     "ca-rotation",
     "recovered-elsewhere",
     "replicas-split",
+    "member-unlisted",
+    "argument-ignored",
     "ca-key-missing",
     "operator-key-exposed",
     "recovery-kit-on-node",

@@ -5,7 +5,7 @@
 //! received the request.
 
 mod join;
-mod listed;
+pub(crate) mod listed;
 mod removal;
 mod replacement;
 mod rotation;

@@ -3,11 +3,16 @@
 use std::sync::Arc;
 
 use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 
 /// A flag that, once set, stays set until the node is replaced.
 #[derive(Clone, Debug)]
 pub struct Fence {
     reason: Arc<watch::Sender<Option<Arc<str>>>>,
+    /// Cancelled if the reason is the removal of this member.
+    pub(crate) removed: CancellationToken,
+    /// For other reasons: cancelled when the node has stored what it must, and has tried to tell its peers. Its process may then end.
+    pub settled: CancellationToken,
 }
 
 impl Fence {
@@ -15,6 +20,8 @@ impl Fence {
     pub(crate) fn down() -> Self {
         Self {
             reason: Arc::new(watch::Sender::new(None)),
+            removed: CancellationToken::new(),
+            settled: CancellationToken::new(),
         }
     }
 

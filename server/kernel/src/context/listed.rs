@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::NodeContext;
 use crate::{
+    dir::starts::Starts,
     health::status::members,
     listed::{
         ReplicaList,
@@ -16,6 +17,8 @@ pub struct Listed {
     pub list: ReplicaList,
     /// See [`Cluster::founders`].
     pub founders: Vec<u64>,
+    /// Whether this start waits until a majority of the list has joined.
+    pub is_forming: bool,
 }
 
 /// The result of the last look at the list. A node without a list keeps the default.
@@ -27,6 +30,8 @@ pub(crate) struct ListStatus {
     pub(crate) missing: Vec<String>,
     /// Those of them that serve another cluster with the same secret.
     pub(crate) foreign: Vec<String>,
+    /// The ids of the voters outside the list that somebody may have to remove.
+    pub(crate) unlisted: Vec<u64>,
 }
 
 impl ListStatus {
@@ -69,6 +74,13 @@ impl NodeContext {
         status.problem().map_or(Ok(()), Err)
     }
 
+    /// Changes what the folder remembers. The node also works without that.
+    pub(crate) fn remember(&self, change: impl FnOnce(&mut Starts)) {
+        if let Err(error) = self.dir.update_starts(change) {
+            tracing::warn!(%error, "could not store what this replica knows about its list");
+        }
+    }
+
     /// Answers the other listed replicas, if this node has a list.
     pub fn greeter(self: &Arc<Self>) -> Option<Greeter> {
         let listed = self.listed.as_ref()?;
@@ -85,6 +97,8 @@ impl NodeContext {
                 can_admit: has_quorum && ca_pin.is_some(),
                 founders: founders.clone(),
                 members: members.map(|it| (it.name, it.address)).collect(),
+                name: Some(context.name.to_string()),
+                by_secret: context.dir.starts().unwrap_or_default().by_secret,
             })
         };
         Some(Greeter {

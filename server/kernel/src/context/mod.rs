@@ -17,6 +17,7 @@ pub mod leader;
 pub mod listed;
 pub(crate) mod outage;
 pub mod peers;
+pub mod program;
 pub mod range_counts;
 pub mod refused;
 pub(crate) mod renewals;
@@ -70,6 +71,7 @@ pub struct NodeContext {
     pub instance: Instance,
     pub generation: generation::Generation,
     pub listed: Option<listed::Listed>,
+    pub program: program::Program,
 
     // Its components.
     pub replica: Replica,
@@ -144,7 +146,7 @@ impl NodeContext {
         let list_status = parts.listed.as_ref().map(|listed| listed::ListStatus {
             awaits_majority: parts.dir.awaits_majority(),
             missing: listed.list.others().cloned().collect(),
-            foreign: Vec::new(),
+            ..listed::ListStatus::default()
         });
         Self {
             cluster: configuration.cluster_id.as_str().into(),
@@ -169,6 +171,7 @@ impl NodeContext {
             quorum: watch::Sender::new(false),
             lacks_quorum: Arc::default(),
             listed: parts.listed,
+            program: program::Program::default(),
             list_status: watch::Sender::new(list_status.unwrap_or_default()),
             outage: Outage::default(),
             members_version: AtomicU64::new(0),

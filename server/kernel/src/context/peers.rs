@@ -5,7 +5,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use holdfast_proto::{limits, peer::v1::node_client::NodeClient};
+use holdfast_proto::{
+    limits,
+    peer::v1::{node_client::NodeClient, raft_client::RaftClient},
+};
 use holdfast_raft::{Dial as _, PeerNode, Purpose};
 use tonic::{Request, Status, transport::Channel};
 
@@ -46,6 +49,13 @@ impl Peers {
         let client = self.client_for(peer, Purpose::Snapshot);
         self.dial.forget(peer, Purpose::Snapshot);
         client
+    }
+
+    pub(crate) fn raft_client(&self, peer: &PeerNode) -> Option<RaftClient<Channel>> {
+        self.dial
+            .channel(peer, Purpose::Heartbeat)
+            .ok()
+            .map(RaftClient::new)
     }
 
     fn client_for(&self, peer: &PeerNode, purpose: Purpose) -> Result<NodeClient<Channel>, Status> {

@@ -36,6 +36,15 @@ impl NodeDir {
         self.path.join(TLS).join(CA_KEY).is_file()
     }
 
+    /// The SubjectPublicKeyInfo (DER) of the cluster CA. Needs no passphrase.
+    pub(crate) fn authority_public_key(&self) -> Result<Vec<u8>, DirError> {
+        let certificate = self.read_certificate(&self.path.join(TLS).join(CA_CERTIFICATE))?;
+        let (_, parsed) = x509_parser::parse_x509_certificate(&certificate).map_err(|error| {
+            self.authority_error(AuthorityError::Certificate(error.to_string()))
+        })?;
+        Ok(parsed.public_key().raw.to_vec())
+    }
+
     /// The cluster CA.
     pub fn authority(&self) -> Result<CertificateAuthority, DirError> {
         let certificate = files::read(&self.path.join(TLS).join(CA_CERTIFICATE))?;

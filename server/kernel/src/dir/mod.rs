@@ -5,6 +5,7 @@
 //! peers.toml          only after the cluster has moved: new addresses of its peers
 //! unfinished.toml     only while `kvd init`, `kvd join` or `kvd restore` runs, or after it was interrupted
 //! awaits-majority     only while an embedded replica refuses writes, because most of its list has not joined its cluster
+//! starts.json         what an embedded or listed replica remembers about its earlier starts
 //! lock                locked by the process that uses the folder
 //! tls/                ca.crt, ca.key, node.crt, node.key; keys under the node's protector. During a rotation of the cluster CA
 //!                     also next/, with the certificates of the next CA
@@ -40,6 +41,8 @@ mod next_ca;
 pub mod node_key;
 #[doc(hidden)]
 pub mod replace_data;
+#[doc(hidden)]
+pub mod starts;
 mod tls_keys;
 
 use std::{
@@ -97,8 +100,10 @@ impl NodeDir {
             Found::Foreign(names) => return Err(foreign(path, names)),
             Found::Node => {}
         }
-        let dir = Self::open_without_data(path)?;
+        let mut dir = Self::open_without_data(path)?;
         replace_data::clean_up(&dir.data())?;
+        // The recovery of a copy also replaces the settings.
+        dir.configuration = read_configuration(path)?;
         dir.check_data()?;
         dir.settle_if_begun()?;
         Ok(dir)
@@ -147,6 +152,12 @@ impl NodeDir {
     /// Sets what unlocks the node key, if it is protected.
     pub fn unlock_with(&mut self, unlock: KeyUnlock) {
         self.unlock = unlock;
+    }
+
+    /// Hands what unlocks the node key over to the node that replaces this one.
+    #[doc(hidden)]
+    pub fn take_unlock(&mut self) -> KeyUnlock {
+        std::mem::take(&mut self.unlock)
     }
 
     /// Opens the node key. The first start creates it.

@@ -77,16 +77,8 @@ impl NodeDir {
 
     fn change_own_address(&mut self, own: &str, listen: Option<&str>) -> Result<(), DirError> {
         let path = self.path.join(CONFIGURATION);
-        let old = self.configuration.clone();
-        let mut new = old.clone();
-        new.advertise = own.to_owned();
-        new.listen = listen.map_or_else(|| listen_for(&old, own), str::to_owned);
-        for other in [&mut new.http, &mut new.etcd].into_iter().flatten() {
-            let host = host_of(other);
-            if host == host_of(&old.listen) && !host.is_some_and(is_loopback) {
-                *other = with_port_of(&new.listen, other);
-            }
-        }
+        let mut new = self.configuration.clone();
+        new.move_to(own, listen);
         new.check()
             .map_err(|source| self.configuration_error(source))?;
         // The rest of the file, with its comments, stays as it is.
@@ -107,6 +99,22 @@ impl NodeDir {
         files::write_atomically(&path, text.as_bytes(), files::Mode::Private)?;
         self.configuration = new;
         Ok(())
+    }
+}
+
+impl NodeConfiguration {
+    /// Changes the address, and every listener of the old host.
+    #[doc(hidden)]
+    pub fn move_to(&mut self, own: &str, listen: Option<&str>) {
+        let old = self.clone();
+        self.advertise = own.to_owned();
+        self.listen = listen.map_or_else(|| listen_for(&old, own), str::to_owned);
+        for other in [&mut self.http, &mut self.etcd].into_iter().flatten() {
+            let host = host_of(other);
+            if host == host_of(&old.listen) && !host.is_some_and(is_loopback) {
+                *other = with_port_of(&self.listen, other);
+            }
+        }
     }
 }
 

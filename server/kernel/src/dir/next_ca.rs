@@ -132,7 +132,7 @@ impl NodeDir {
         self.path.join(TLS).join(NEXT)
     }
 
-    fn read_certificate(
+    pub(super) fn read_certificate(
         &self,
         path: &std::path::Path,
     ) -> Result<CertificateDer<'static>, DirError> {

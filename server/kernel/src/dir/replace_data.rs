@@ -6,6 +6,7 @@
 //! recovery/          work in progress, without meaning after an interruption
 //! recovered-N/       the complete new data; the old moves to before-N/
 //! installing/        the same after that; it moves into place
+//! identity/          of a recovered copy: its new settings, keys and audit log; they replace those beside data/
 //! ```
 //!
 //! Invariant: before the rename to `recovered-N` nothing has changed; after it, opening the folder completes the rest.
@@ -16,7 +17,7 @@ use std::{
 };
 
 use super::{
-    DATA_MARK, DirError, NodeDir, STARTED, data_mark,
+    DATA_MARK, DirError, LOCK, NodeDir, STARTED, data_mark,
     files::{self, Mode},
 };
 
@@ -68,10 +69,32 @@ impl Workspace {
         let (new, mark) = (self.new_data(), data_mark(&dir.configuration));
         files::write_atomically(&new.join(DATA_MARK), mark.as_bytes(), Mode::Private)?;
         files::write_atomically(&new.join(STARTED), b"", Mode::Private)?;
+        self.decide(revision)
+    }
+
+    /// Like [`Workspace::commit`], with everything of a new node whose folder is in this workspace.
+    #[doc(hidden)]
+    pub fn commit_node(&self, node: &NodeDir, revision: u64) -> Result<PathBuf, DirError> {
+        let new = self.new_data();
+        files::remove(&node.path.join(LOCK))?;
+        rename(&node.data(), &new)
+            .and_then(|()| rename(&node.path, &new.join(IDENTITY)))
+            .map_err(files::failed("could not rename", &node.path))?;
+        self.decide(revision)
+    }
+
+    fn decide(&self, revision: u64) -> Result<PathBuf, DirError> {
+        let new = self.new_data();
         let decided = self.data.join(format!("{RECOVERED}{revision}"));
         rename(&new, &decided).map_err(files::failed("could not rename", &new))?;
         complete(&self.data)?;
-        Ok(self.data.join(format!("{BEFORE}{revision}")))
+        Ok(Self::old_data(&self.data, revision))
+    }
+
+    /// Where the recovery with this revision keeps the data from before.
+    #[doc(hidden)]
+    pub fn old_data(data: &Path, revision: u64) -> PathBuf {
+        data.join(format!("{BEFORE}{revision}"))
     }
 }
 
@@ -109,9 +132,41 @@ fn complete(data: &Path) -> Result<(), DirError> {
             }
             fs::remove_dir(&installing)?;
         }
-        Ok(())
+        install_identity(data)
     };
     steps().map_err(files::failed("could not complete the recovery in", data))
+}
+
+/// Copies, because `data` may be another disk. The source stays whole until the end, so this can be repeated.
+fn install_identity(data: &Path) -> io::Result<()> {
+    let identity = data.join(IDENTITY);
+    let Some(folder) = data.parent().filter(|_| identity.is_dir()) else {
+        return Ok(());
+    };
+    for name in names(&identity)? {
+        mirror(&identity.join(&name), &folder.join(&name))?;
+    }
+    holdfast_os::sync_folder(folder)?;
+    let used = data.join(WORKSPACE).join(IDENTITY);
+    fs::create_dir_all(&used)?;
+    rename(&identity, &used)?;
+    fs::remove_dir_all(used)
+}
+
+/// Makes a file or a folder equal to another one.
+fn mirror(from: &Path, to: &Path) -> io::Result<()> {
+    if !from.is_dir() {
+        return holdfast_os::replace_file(to, &zeroize::Zeroizing::new(fs::read(from)?), 0o600);
+    }
+    // The folder itself may be a mount point.
+    for old in names(to)?.iter().filter(|name| *name != "lost+found") {
+        fs::remove_file(to.join(old)).or_else(|_| fs::remove_dir_all(to.join(old)))?;
+    }
+    files::create_private_folder(to).map_err(io::Error::other)?;
+    for name in names(from)? {
+        mirror(&from.join(&name), &to.join(&name))?;
+    }
+    holdfast_os::sync_folder(to)
 }
 
 /// A missing folder has none.
@@ -133,4 +188,5 @@ fn rename(from: &Path, to: &Path) -> io::Result<()> {
 const WORKSPACE: &str = "recovery";
 const RECOVERED: &str = "recovered-";
 const INSTALLING: &str = "installing";
+const IDENTITY: &str = "identity";
 const BEFORE: &str = "before-";

@@ -12,6 +12,7 @@ pub mod replication;
 mod rules;
 pub mod status;
 mod time;
+mod unit;
 
 use std::{
     cmp::Reverse,
@@ -67,6 +68,11 @@ pub async fn check(context: &Arc<NodeContext>) -> Result<Checked, Status> {
         findings.extend(processes::findings(&status));
         findings.extend(capacity::findings(&state));
         findings.extend(rules::findings(&state));
+        if context.program.lacks_unit() {
+            for finding in &mut findings {
+                unit::remove_from(&mut finding.solution);
+            }
+        }
         let survey = Survey {
             context: &context,
             state: &state,

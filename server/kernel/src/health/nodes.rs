@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use holdfast_model::finding::Severity::{Critical, Notice, Warning};
 use holdfast_proto::v1;
 
+use super::unit::{AUDIT_SETTINGS, LOG, RESTART, STOP};
 use crate::context::findings::Finding;
 
 pub(super) const NO_LEADER: &str = "no leader is known: writes and linearizable reads wait until a majority of the voters can reach each other";
@@ -144,7 +145,7 @@ fn recovered_elsewhere(status: &v1::StatusResponse) -> Option<Finding> {
             "the removed member {name} was recovered and also serves as this cluster, and its clients refuse this side; stop \
              this side, and to keep it instead of the other, recover one of its nodes"
         ),
-        on("every node of this side", "systemctl stop holdfast"),
+        on("every node of this side", STOP),
     ))
 }
 
@@ -341,9 +342,6 @@ pub(super) fn on(nodes: &str, command: &str) -> String {
     format!("{command} # on {nodes}")
 }
 
-const RESTART: &str = "systemctl restart holdfast";
-pub(super) const LOG: &str = "journalctl -u holdfast -e";
-const AUDIT_SETTINGS: &str = "editor /var/lib/holdfast/audit.toml && systemctl restart holdfast";
 const SPACE: &str = "df -h";
 /// Report a member that has made no progress for this time, although it is behind.
 const MAX_STALL_SECONDS: u64 = 10;

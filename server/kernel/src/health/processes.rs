@@ -1,15 +1,26 @@
-//! Findings about members whose process keeps failing, or exists twice. One node that has seen it is enough.
+//! Findings about members whose process keeps failing, exists twice, or does not match its settings. One node that has seen it is enough.
 
 use holdfast_model::finding::Severity::Warning;
 use holdfast_proto::v1;
 
-use super::nodes::{LOG, on};
+use super::{
+    nodes::{on, rows},
+    unit::{DISABLE, LOG},
+};
 use crate::context::findings::Finding;
 
 pub(super) fn findings(status: &v1::StatusResponse) -> Vec<Finding> {
     let reports = || status.members.iter().filter_map(|row| row.report.as_ref());
     let mut findings = Vec::new();
-    for member in status.members.iter().filter_map(|row| row.member.as_ref()) {
+    for (member, row) in rows(status) {
+        findings.extend(
+            row.report
+                .as_ref()
+                .and_then(|report| ignored(&member.name, report)),
+        );
+        if reports().any(|report| report.unlisted.contains(&member.id)) {
+            findings.push(unlisted(member));
+        }
         if reports().any(|report| report.flapping.contains(&member.id)) {
             findings.push(flapping(&member.name));
         }
@@ -17,6 +28,26 @@ pub(super) fn findings(status: &v1::StatusResponse) -> Vec<Finding> {
         findings.extend(clones.find(|clone| clone.name == member.name).map(cloned));
     }
     findings
+}
+
+fn ignored(name: &str, report: &v1::NodeReport) -> Option<Finding> {
+    let description = format!("{name}: {}", report.ignored_arguments.join(". Also, "));
+    let solution = on(name, "correct the arguments of its start");
+    let finding = Finding::new("argument-ignored", Warning, name, description, solution);
+    (!report.ignored_arguments.is_empty()).then_some(finding)
+}
+
+fn unlisted(v1::Member { name, address, .. }: &v1::Member) -> Finding {
+    Finding::new(
+        "member-unlisted",
+        Warning,
+        name,
+        format!(
+            "{name} ({address}) is not in the list of the replicas, but still counts as a voter; give all replicas the same \
+             list, and if {name} is gone for good, remove it, in a program with `client.cluster().remove`"
+        ),
+        format!("kvctl member remove {name}"),
+    )
 }
 
 fn flapping(name: &str) -> Finding {
@@ -39,6 +70,6 @@ fn cloned(v1::RefusedClone { name, location }: &v1::RefusedClone) -> Finding {
         format!(
             "{name}: a second instance ({location}) was refused; stop it and delete its folder, which has the keys of {name}"
         ),
-        on("the second instance", "systemctl disable --now holdfast"),
+        on("the second instance", DISABLE),
     )
 }

@@ -7,7 +7,8 @@ use holdfast_proto::{Timestamp, v1};
 
 use super::{
     DAY_MS,
-    nodes::{LOG, on, rows},
+    nodes::{on, rows},
+    unit::{ELECTIONS, LOG},
 };
 use crate::context::findings::Finding;
 
@@ -61,7 +62,7 @@ pub(super) fn risks(status: &v1::StatusResponse, now: Timestamp) -> Vec<Finding>
             Warning,
             Finding::CLUSTER,
             format!("the leader failed {count} times within ten minutes; the logs say why"),
-            on("each node", "journalctl -u holdfast -g 'the leader'"),
+            on("each node", ELECTIONS),
         ));
     }
     for (member, report) in reports(status).filter(|(_, report)| !report.lacks_entries) {

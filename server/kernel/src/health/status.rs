@@ -297,6 +297,7 @@ fn own_report(context: &NodeContext) -> v1::NodeReport {
             member: member.0,
             time_ms: time.as_millis() as u64,
         });
+    let unlisted = context.list_status.borrow().unlisted.clone();
     let risks = context.audit.risks.lock().clone();
     v1::NodeReport {
         audit_space_problem: risks.space,
@@ -328,6 +329,8 @@ fn own_report(context: &NodeContext) -> v1::NodeReport {
             context.read(|state| context.observed.refused.own(state, now_ms))
         },
         list_problem: context.list_status.borrow().problem().unwrap_or_default(),
+        unlisted,
+        ignored_arguments: context.read(|state| context.program.ignored_arguments(state)),
         exposes_context: dir.exposes_context(),
         reads: context.observed.traffic.reads(),
         writes: context.observed.traffic.writes(),

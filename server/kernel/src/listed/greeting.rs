@@ -4,7 +4,12 @@
 //! [`Greeting`], encrypted with the shared secret and bound to the challenge. So an answer proves the secret, cannot be
 //! replayed, and tells a stranger nothing.
 
-use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    sync::Arc,
+    time::Duration,
+};
 
 use futures::future::join_all;
 use holdfast_os::net;
@@ -58,6 +63,12 @@ pub struct Cluster {
     pub founders: Vec<u64>,
     /// The address of each member, by its name.
     pub members: BTreeMap<String, String>,
+    /// The name of the member that answers. Earlier releases do not say it.
+    #[serde(default)]
+    pub name: Option<String>,
+    /// See [`crate::dir::starts::Starts::by_secret`].
+    #[serde(default)]
+    pub by_secret: BTreeSet<u64>,
 }
 
 /// What was found at an address.
@@ -78,6 +89,22 @@ pub type Answers = BTreeMap<String, Answer>;
 pub struct Greeter {
     pub list: ReplicaList,
     pub stage: Arc<dyn Fn() -> Stage + Send + Sync>,
+}
+
+impl Cluster {
+    /// The name of the member that has answered at this address, if it is known.
+    pub fn name_at(&self, address: &str) -> Option<&str> {
+        let is_it = |at: &String| at == address || self.members.len() == 1;
+        let listed = || self.members.iter().find(|(_, at)| is_it(at));
+        Some(self.name.as_ref().or_else(|| Some(listed()?.0))?)
+    }
+
+    /// Whether the process at this address has a majority that the member `own` is no part of. Clusters that come from copies
+    /// of one folder have the same id, so only their members tell them apart. `own` has heard of those that it `knows`.
+    pub fn is_apart_from(&self, address: &str, own: &str, knows: impl Fn(&str) -> bool) -> bool {
+        let is_apart = |name| name == own || !knows(name) || !self.members.contains_key(own);
+        self.can_admit && self.name_at(address).is_some_and(is_apart)
+    }
 }
 
 impl Answer {
@@ -112,7 +139,7 @@ impl Greeter {
             list: self.list.addresses.clone(),
             stage: (self.stage)(),
         })?;
-        let key = key(&self.list);
+        let key = key(&self.list.secret);
         let sealed = transit::seal(&mut OsRandom, &key, bound_to(&challenge), &greeting);
         stream.write_all(&[RESPONSE, &sealed].concat()).await?;
         Ok(None)
@@ -136,7 +163,9 @@ pub async fn ask(list: &ReplicaList, address: &str) -> Answer {
     let Some(sealed) = response.strip_prefix(RESPONSE) else {
         return read_certificate(list, address).await;
     };
-    transit::open(&key(list), bound_to(&challenge), sealed)
+    list.spellings
+        .iter()
+        .find_map(|secret| transit::open(&key(secret), bound_to(&challenge), sealed))
         .and_then(|greeting| serde_json::from_slice(greeting.expose()).ok())
         .map_or(Answer::Stranger, Answer::Replica)
 }
@@ -170,8 +199,8 @@ async fn read_certificate(list: &ReplicaList, address: &str) -> Answer {
     }
 }
 
-fn key(list: &ReplicaList) -> SymmetricKey {
-    SymmetricKey::derive_from("holdfast 1 greeting", &list.secret)
+fn key(secret: &[u8; 32]) -> SymmetricKey {
+    SymmetricKey::derive_from("holdfast 1 greeting", secret)
 }
 
 fn bound_to(challenge: &Challenge) -> transit::Context<'_> {

@@ -56,7 +56,7 @@ async fn until_different(context: &NodeContext, dir: &NodeDir) -> u64 {
             if !has_fork(context).await {
                 return index;
             }
-            isolate(context, dir);
+            isolate(context, dir).await;
         }
     }
 }
@@ -69,13 +69,16 @@ async fn has_fork(context: &NodeContext) -> bool {
     join_all(forks).await.contains(&true)
 }
 
-fn isolate(context: &NodeContext, dir: &NodeDir) {
+async fn isolate(context: &NodeContext, dir: &NodeDir) {
     if context.fence.raise(FORKED) {
         tracing::error!("{FORKED}");
         context.replica.isolate();
         if let Err(error) = dir.mark_forked(FORKED) {
             tracing::error!(%error, "could not store that this node is fenced; do not start it again");
         }
+        // The comparison of the logs tells the peers.
+        has_fork(context).await;
+        context.fence.settled.cancel();
     }
 }
 
@@ -89,7 +92,7 @@ async fn until_second_cluster(context: &NodeContext, dir: &NodeDir) {
             let status = context.replica.status();
             let voters = forked.iter().filter(|id| status.voters.contains(id));
             if voters.count() * 2 > status.voters.len() {
-                isolate(context, dir);
+                isolate(context, dir).await;
             }
             // Learners cannot outnumber anybody.
             let others = forked
@@ -168,6 +171,7 @@ async fn raise(context: &NodeContext, dir: &NodeDir, why: &str) {
         }
     }
     context.replica.shutdown().await;
+    context.fence.settled.cancel();
 }
 
 const FORKED: &str = "this node has committed other writes than most other nodes, so it serves no requests; back it up with \

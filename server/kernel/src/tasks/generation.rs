@@ -49,6 +49,7 @@ async fn tell_peers(context: &NodeContext, later: &SignedGeneration) {
     loop {
         ticks.tick().await;
         join_all(peers.iter().map(|peer| tell(context, later, peer))).await;
+        context.fence.settled.cancel();
     }
 }
 

@@ -2,31 +2,63 @@
 //!
 //! A replica that finds another cluster there, and whose own has no majority of the list, refuses writes. It accepts them again
 //! only when a majority answers as voters of its cluster: neither a restart nor the silence of the other cluster is enough.
+//!
+//! A replica that finds a member there tells its dialer, so all members can move at once.
 
-use std::{sync::Arc, time::Duration};
+mod replacement;
+
+use std::{
+    collections::BTreeSet,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use futures::future::join_all;
-use holdfast_proto::peer::v1::ClockRequest;
+use holdfast_proto::{
+    NodeId,
+    peer::v1::{ClockRequest, node_client::NodeClient},
+};
 use holdfast_raft::PeerNode;
 use tokio::time::{sleep, timeout};
 
+use super::membership;
 use crate::{
     context::{NodeContext, instance::Instance, listed::ListStatus},
-    listed::{ReplicaList, greeting},
+    identity::generation,
+    listed::{
+        ReplicaList,
+        greeting::{self, Answer},
+    },
+    status::Reason,
 };
 
 /// Runs until the node stops.
 pub(crate) async fn run(context: Arc<NodeContext>) {
-    if let Some(listed) = &context.listed {
-        let watching = watch(&context, &listed.list);
+    // A folder that runs is no copy any more.
+    context.remember(|starts| starts.copy = None);
+    if let Some(list) = context.listed.as_ref().map(|listed| &listed.list) {
+        let watching = async { tokio::join!(remember_site(&context, list), watch(&context, list)) };
         context.closing.run_until_cancelled(watching).await;
     }
 }
 
+/// Only settings that work count. Otherwise a copy would go unnoticed if it got its list first, and then its secret.
+async fn remember_site(context: &NodeContext, list: &ReplicaList) {
+    drop(context.quorum.subscribe().wait_for(|has| *has).await);
+    let named = context.read(replacement::named_after_address);
+    context.remember(|starts| {
+        if starts.site.is_none() && !starts.by_token {
+            starts.by_secret.extend(named);
+        }
+        starts.site = Some(list.site());
+    });
+}
+
 async fn watch(context: &NodeContext, list: &ReplicaList) {
+    let mut greeted = BTreeSet::new();
     loop {
         let before = context.list_status.borrow().clone();
-        let now = look(context, list, before.awaits_majority).await;
+        let now = look(context, list, before.awaits_majority, &mut greeted).await;
         if now.awaits_majority != before.awaits_majority
             && let Err(error) = context.dir.set_awaits_majority(now.awaits_majority)
         {
@@ -48,7 +80,12 @@ async fn watch(context: &NodeContext, list: &ReplicaList) {
     }
 }
 
-async fn look(context: &NodeContext, list: &ReplicaList, has_awaited: bool) -> ListStatus {
+async fn look(
+    context: &NodeContext,
+    list: &ReplicaList,
+    has_awaited: bool,
+    greeted: &mut BTreeSet<NodeId>,
+) -> ListStatus {
     let replica = context.replica.status();
     let mut voters = replica.nodes;
     voters.retain(|node| replica.voters.contains(&node.id));
@@ -59,7 +96,7 @@ async fn look(context: &NodeContext, list: &ReplicaList, has_awaited: bool) -> L
     missing.retain(|address| answering.iter().all(|voter| voter.address != *address));
     let foreign = missing
         .iter()
-        .map(|address| if_foreign(context, list, address));
+        .map(|address| if_foreign(context, list, address, &answering));
     let foreign: Vec<_> = join_all(foreign).await.into_iter().flatten().collect();
 
     let awaits_majority = if has_awaited {
@@ -74,6 +111,7 @@ async fn look(context: &NodeContext, list: &ReplicaList, has_awaited: bool) -> L
         awaits_majority,
         missing,
         foreign,
+        unlisted: replacement::advance(context, list, &voters, &answering, greeted).await,
     }
 }
 
@@ -86,9 +124,69 @@ async fn if_answering<'a>(context: &NodeContext, voter: &'a PeerNode) -> Option<
     matches!(answer, Ok(Ok(_))).then_some(voter)
 }
 
-async fn if_foreign(context: &NodeContext, list: &ReplicaList, address: &str) -> Option<String> {
+/// Returns the address if another cluster runs there. Otherwise seeks a member there.
+async fn if_foreign(
+    context: &NodeContext,
+    list: &ReplicaList,
+    address: &str,
+    answering: &[&PeerNode],
+) -> Option<String> {
     let answer = greeting::ask(list, address).await;
-    (answer.cluster()?.id != *context.cluster).then(|| address.to_owned())
+    let cluster = answer.cluster()?;
+    if cluster.id != *context.cluster {
+        return Some(address.to_owned());
+    }
+    if matches!(&answer, Answer::Replica(greeting) if greeting.address != address) {
+        return None;
+    }
+    let own = context.name.as_str();
+    let knows =
+        |name: &str| context.read(|state| state.members().any(|it| it.name.as_str() == name));
+    let is_apart = || cluster.is_apart_from(address, own, knows);
+    // Of an earlier release that has moved, only its certificate shows the name.
+    let names = match cluster.name_at(address) {
+        Some(name) => vec![name],
+        None => cluster.members.keys().map(String::as_str).collect(),
+    };
+    for name in names {
+        let is_sought = answering.iter().all(|voter| voter.name != name);
+        // This replica may only have missed the join of that member.
+        let may_be_peer = !cluster.is_apart_from(address, own, |_| true);
+        if meet(context, name, address).await.is_some() && is_sought && may_be_peer {
+            context.peers.addresses().add(name, address);
+        }
+    }
+    if !is_apart() {
+        return None;
+    }
+    // There are two clusters only if this one has a majority too, and its members are current.
+    context
+        .barrier(Instant::now() + Instance::PROBE_TIMEOUT)
+        .await
+        .ok()?;
+    is_apart().then(|| address.to_owned())
+}
+
+/// Succeeds if this member is at the address. If either side was recovered, the other one learns of it.
+async fn meet(context: &NodeContext, name: &str, address: &str) -> Option<()> {
+    let mut client = NodeClient::new(context.instance.connect(name, address)?);
+    let mut request = tonic::Request::new(ClockRequest {});
+    if context.generation.revision() != 0 {
+        generation::attach(&context.generation.own, request.metadata_mut());
+    }
+    let Err(refusal) = holdfast_os::net::timeout_after_look_up(
+        address,
+        Instance::CHECK_TIMEOUT,
+        client.clock(request),
+    )
+    .await
+    .ok()?
+    else {
+        return Some(());
+    };
+    context.learn_generation(refusal.metadata());
+    let is_removed = Reason::Removed.is_of(&refusal) && !*context.quorum.borrow();
+    is_removed.then(|| membership::note_removal(context))
 }
 
 const FORMING_INTERVAL: Duration = Duration::from_millis(100);

@@ -9,12 +9,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-use holdfast_proto::NodeId;
+use futures::future::join_all;
+use holdfast_proto::{NodeId, peer::v1::PingRequest};
 use holdfast_raft::{ChangeError, PeerNode, ReplicaStatus};
 use tonic::Status;
 
 use crate::{
-    context::{NodeContext, leader::TRANSFER_TIMEOUT},
+    context::{NodeContext, instance::Instance, leader::TRANSFER_TIMEOUT},
     status::Reason,
     tasks::witness,
 };
@@ -177,7 +178,36 @@ fn next_step(wanted: &[DesiredMember], now: &ReplicaStatus) -> Option<Step> {
 pub(crate) fn note_removal(context: &NodeContext) {
     if context.fence.raise(REMOVED) {
         tracing::warn!("{REMOVED}");
+        context.fence.removed.cancel();
     }
+}
+
+/// Returns when this node was removed, and the cluster no longer needs its vote to complete the removal.
+pub async fn until_released(context: &NodeContext) {
+    context.fence.removed.cancelled().await;
+    loop {
+        let now = context.replica.status();
+        if !now.changing && !now.voters.contains(&context.id) {
+            return;
+        }
+        // It may never receive the last change.
+        let peers = now.nodes.iter().filter(|node| node.id != context.id);
+        let refusals = join_all(peers.map(|peer| refuses_consensus(context, peer))).await;
+        if refusals.contains(&Some(true)) {
+            return;
+        }
+        tokio::time::sleep(RELEASE_INTERVAL).await;
+    }
+}
+
+/// A peer serves a removed member for as long as it counts its vote.
+async fn refuses_consensus(context: &NodeContext, peer: &PeerNode) -> Option<bool> {
+    let mut client = context.peers.raft_client(peer)?;
+    let asking = client.ping(PingRequest::default());
+    let answer = tokio::time::timeout(Instance::PROBE_TIMEOUT, asking)
+        .await
+        .ok()?;
+    Some(answer.is_err_and(|refusal| Reason::Removed.is_of(&refusal)))
 }
 
 /// How much of the log a member has, if it answers.
@@ -187,8 +217,9 @@ fn matched(id: NodeId, now: &ReplicaStatus) -> Option<u64> {
 }
 
 const REMOVED: &str = "this node was removed from the cluster and serves no requests; to add it \
-                       again, empty its folder and join it with a new token";
+                       again, empty its folder and join it with a new token or with `Embedded::cluster`";
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const RELEASE_INTERVAL: Duration = Duration::from_millis(500);
 const WAIT_INTERVAL: Duration = Duration::from_millis(20);
 
 #[cfg(test)]

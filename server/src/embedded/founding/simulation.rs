@@ -91,6 +91,21 @@ fn a_replica_says_what_keeps_it_from_founding() {
     }
 }
 
+#[test]
+fn an_empty_replica_does_not_choose_between_copies_of_an_only_member() {
+    let mut world = World::with_size(0, 3);
+    for copy in [1, 2] {
+        world.step(copy);
+        world.replicas[copy].folder = Some(Stage::Member(Cluster {
+            can_admit: true,
+            members: [("image".to_owned(), format!("r{copy}:1"))].into(),
+            ..Cluster::default()
+        }));
+    }
+    world.heal();
+    assert_eq!(world.replicas[0].folder, None);
+}
+
 struct World {
     seed: u64,
     random: StdRng,

@@ -14,12 +14,14 @@
 //!
 //! Invariant: the data is unchanged until [`Recovery::apply`] replaces it, in one step as far as a later start can tell.
 
+mod copy;
 mod error;
 pub(crate) mod generation;
 mod report;
 pub(crate) mod survey;
 
 use std::{
+    collections::BTreeMap,
     fs::File,
     io::{BufReader, BufWriter, Write as _},
     path::{Path, PathBuf},
@@ -27,14 +29,16 @@ use std::{
 };
 
 use holdfast_core::{State, Survivor};
+use holdfast_disk::SnapshotJob;
 use holdfast_proto::{NodeId, v1};
 use holdfast_raft::Salvaged;
 
+pub(crate) use self::copy::knows_no_other_node;
 pub use self::error::RecoverError;
 use holdfast_kernel::{
     audit::{self, Entry},
     context::instance::Instance,
-    dir::{NodeDir, files, node_key, replace_data::Workspace},
+    dir::{NodeDir, files, node_key, replace_data::Workspace, starts::Place},
     keyring::{Keys, lineage},
 };
 
@@ -45,8 +49,21 @@ use self::{
 use crate::features::backup::Content;
 
 /// A survivor that was examined. Its `Display` is the report for the operator.
-pub struct Recovery {
+pub struct Recovery(Plan);
+
+enum Plan {
+    Takeover(Box<Takeover>),
+    /// The folder is a copy, and becomes a cluster of its own at this place.
+    Separation(Box<Examined>, Place),
+    /// The previous start has called for it too. This is the result of the last recovery.
+    Repeated(Recovered),
+}
+
+/// A survivor that continues its cluster.
+struct Takeover {
     survivor: Examined,
+    /// Newer addresses of members, by name.
+    moved: BTreeMap<String, String>,
     peers: Vec<Peer>,
     /// Its own generation, then the later one that has stopped it.
     generations: Vec<v1::Generation>,
@@ -77,6 +94,14 @@ struct Examined {
 impl Recovery {
     /// Reads the node's whole log and asks the other members. Refuses if the cluster can do better without a recovery.
     pub async fn examine(dir: NodeDir) -> Result<Self, RecoverError> {
+        Self::examine_with(dir, BTreeMap::new()).await
+    }
+
+    /// Like [`Recovery::examine`], with newer addresses of members by name.
+    pub(crate) async fn examine_with(
+        dir: NodeDir,
+        moved: BTreeMap<String, String>,
+    ) -> Result<Self, RecoverError> {
         let survivor = Examined::read(dir).await?;
         let Examined { state, dir, .. } = &survivor;
         let id = dir.configuration().id;
@@ -87,36 +112,72 @@ impl Recovery {
         if opened != state.newest_epoch().map_or(0, |newest| newest.epoch) {
             return Err(RecoverError::KeyringClosed);
         }
+        if let Some(place) = dir.starts()?.copy {
+            return Ok(Self(Plan::Separation(Box::new(survivor), place)));
+        }
         let known = [dir.generation()?].into_iter().chain(dir.superseded_by()?);
         let generations: Vec<_> = known.map(|known| known.content).collect();
-        Ok(Self {
-            peers: survivor.ask_others(&generations).await?,
+        Ok(Self(Plan::Takeover(Box::new(Takeover {
+            peers: survivor.ask_others(&generations, &moved).await?,
             asked_at: Instant::now(),
             generations,
             lock_delay: None,
             survivor,
-        })
+            moved,
+        }))))
     }
 
-    /// False if the node is the only voter already, as after a recovery.
+    /// A recovery that does nothing.
+    pub(crate) fn repeated(dir: &NodeDir) -> Result<Self, RecoverError> {
+        let last = dir.generation()?.content;
+        Ok(Self(Plan::Repeated(Recovered {
+            revision: last.revision,
+            leases_from: SystemTime::UNIX_EPOCH + Duration::from_millis(last.leases_from_ms),
+            old_data: Workspace::old_data(&dir.data(), last.revision),
+        })))
+    }
+
+    /// False if the node is the only voter already, as after a recovery, or if the call is a repetition.
     pub fn is_needed(&self) -> bool {
-        !self.survivor.is_quorum_with(&[], &self.generations)
+        match &self.0 {
+            Plan::Takeover(it) => !it.survivor.is_quorum_with(&[], &it.generations),
+            Plan::Separation(..) => true,
+            Plan::Repeated(_) => false,
+        }
     }
 
     /// How long no lease or lock is granted, because a client may still hold one that this node does not know. Default:
     /// the longest time to live of the known locks, and at least 30 s.
     #[must_use]
     pub fn lock_delay(mut self, delay: Duration) -> Self {
-        self.lock_delay = Some(delay);
+        if let Plan::Takeover(takeover) = &mut self.0 {
+            takeover.lock_delay = Some(delay);
+        }
         self
     }
 
     /// Makes the node the only voter of a new generation. The other nodes stop for good when they learn of it.
+    /// A copy becomes a cluster of its own instead, and stops nobody.
     pub async fn apply(self) -> Result<Recovered, RecoverError> {
+        match self.0 {
+            Plan::Takeover(takeover) => takeover.apply().await,
+            Plan::Separation(copy, place) => {
+                let job = copy.log.snapshot().await;
+                blocking(move || copy::separate(*copy, job, place)).await
+            }
+            Plan::Repeated(last) => Ok(last),
+        }
+    }
+}
+
+impl Takeover {
+    async fn apply(self) -> Result<Recovered, RecoverError> {
         let job = self.survivor.log.snapshot().await;
         // Other nodes may have been started while the operator was reading the report.
         if self.asked_at.elapsed() > MAX_ANSWER_AGE {
-            self.survivor.ask_others(&self.generations).await?;
+            self.survivor
+                .ask_others(&self.generations, &self.moved)
+                .await?;
         }
         blocking(move || {
             let Examined {
@@ -181,21 +242,7 @@ impl Recovery {
 pub async fn save(dir: NodeDir, path: &Path, file: File) -> Result<u64, RecoverError> {
     let survivor = Examined::read(dir).await?;
     let (job, path) = (survivor.log.snapshot().await, path.to_owned());
-    blocking(move || {
-        let content = Content {
-            job,
-            keyring: survivor
-                .keys()?
-                .and_then(|keys| keys.opened(&survivor.state).ok()),
-            at_ms: generation::now().as_millis(),
-            scheduled: false,
-        };
-        // A backup is valid only with a certificate that is valid.
-        survivor.dir.tls(SystemTime::now())?;
-        content.write(&survivor.dir, &path, file)?;
-        Ok(survivor.state.revision())
-    })
-    .await
+    blocking(move || survivor.save(job, &path, file)).await
 }
 
 impl Examined {
@@ -217,11 +264,29 @@ impl Examined {
         })
     }
 
+    /// Writes a backup, and returns its revision. Blocks.
+    fn save(&self, job: SnapshotJob, path: &Path, file: File) -> Result<u64, RecoverError> {
+        let content = Content {
+            job,
+            keyring: self.keys()?.and_then(|keys| keys.opened(&self.state).ok()),
+            at_ms: generation::now().as_millis(),
+            scheduled: false,
+        };
+        // A backup is valid only with a certificate that is valid.
+        self.dir.tls(SystemTime::now())?;
+        content.write(&self.dir, path, file)?;
+        Ok(self.state.revision())
+    }
+
     /// Refuses if those that answer can do better.
-    async fn ask_others(&self, generations: &[v1::Generation]) -> Result<Vec<Peer>, RecoverError> {
+    async fn ask_others(
+        &self,
+        generations: &[v1::Generation],
+        moved: &BTreeMap<String, String>,
+    ) -> Result<Vec<Peer>, RecoverError> {
         let instance = Instance::new(self.dir.tls(SystemTime::now())?, generations[0].revision);
         let own = Some(self.dir.configuration().id);
-        let survey = Survey::of(&self.state, own, generations.get(1), &instance).await;
+        let survey = Survey::of(&self.state, own, generations.get(1), moved, &instance).await;
         let is_alone = self.is_quorum_with(&[], generations);
         survey.check(self.log.last(), |answering| {
             !is_alone && self.is_quorum_with(answering, generations)

@@ -2,7 +2,10 @@
 
 #![allow(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
 
+mod arguments;
+mod copies;
 mod faults;
+mod later_life;
 mod one_cluster;
 mod releases;
 mod secrets;

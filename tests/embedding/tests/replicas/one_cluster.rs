@@ -7,7 +7,9 @@ use holdfast_server::{
     embedded::EmbeddedError,
 };
 
-use crate::site::{SECRET, Site, TIMEOUT, color, free_address, in_time, refusal, start, until};
+use crate::site::{
+    SECRET, Site, TIMEOUT, color, free_address, in_time, recover, refusal, start, until,
+};
 
 #[tokio::test]
 async fn replicas_that_list_themselves_first_are_one_cluster_through_lost_folders() {
@@ -35,18 +37,15 @@ async fn replicas_that_list_themselves_first_are_one_cluster_through_lost_folder
     drop((first, second, third));
     site.lose_folder(0);
     site.lose_folder(1);
-    let recover = async {
-        site.replica(2)
-            .recover()
-            .await
-            .unwrap()
-            .apply()
-            .await
-            .unwrap();
+    let survivor = async {
+        recover(&site.replica(2)).await;
         run(2).await
     };
-    let (first, second, _third) = tokio::join!(run(0), run(1), recover);
+    let (first, second, third) = tokio::join!(run(0), run(1), survivor);
     assert_eq!([color(&first).await, color(&second).await], ["red", "red"]);
+
+    drop((first, second, third));
+    assert!(!site.replica(2).recover().await.unwrap().is_needed());
 }
 
 #[tokio::test]

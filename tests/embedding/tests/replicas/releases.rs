@@ -67,7 +67,7 @@ async fn identity(node: &Node) -> String {
 }
 
 /// The recorded addresses may be in use, and the recorded certificates expire, so the folders get new ones.
-fn unpack(archive: &Path) -> Site {
+pub(crate) fn unpack(archive: &Path) -> Site {
     let site = Site::new(3);
     let unpacked = Command::new("tar")
         .args(["--no-same-owner", "-xzf"])

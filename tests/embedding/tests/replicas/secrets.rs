@@ -11,9 +11,7 @@ use holdfast_server::{
     restore::Holder,
 };
 
-use crate::site::{RECOVERY_SECRET, SECRET, Site, refusal, start};
-
-const OTHER_SECRET: &str = "a third secret of at least 32 characters";
+use crate::site::{OTHER_SECRET, RECOVERY_SECRET, SECRET, Site, refusal, start};
 
 /// Returns which of the four things this call has created.
 async fn set_up(node: &Node) -> [bool; 4] {
@@ -82,7 +80,9 @@ async fn instances_create_each_thing_once_and_keep_it_alone_and_after_a_restore(
 
     let wrong = replica(1).recovery_secret(OTHER_SECRET);
     assert!(wrong.restore(&backup).await.is_err() && !site.dir(1).exists());
-    replica(1).restore(&backup).await.unwrap();
+    for _ in 0..2 {
+        replica(1).restore(&backup).await.unwrap();
+    }
     let (first, _second) = tokio::join!(run(0), run(1));
     assert_eq!(password(&first).await.unwrap(), expected);
 }

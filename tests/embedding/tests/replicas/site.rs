@@ -3,7 +3,8 @@
 use std::{
     fs,
     net::{Ipv4Addr, TcpListener},
-    path::PathBuf,
+    path::{Path, PathBuf},
+    process::Command,
     time::Duration,
 };
 
@@ -12,6 +13,7 @@ use tempfile::TempDir;
 
 pub(crate) const SECRET: &str = "a secret of at least 32 characters, random in reality";
 pub(crate) const RECOVERY_SECRET: &str = "# another secret of at least 32 characters";
+pub(crate) const OTHER_SECRET: &str = "a third secret of at least 32 characters";
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) struct Site {
@@ -39,6 +41,15 @@ impl Site {
         Embedded::new(self.dir(index))
             .listen(&list[0])
             .cluster(SECRET, &list)
+    }
+
+    pub(crate) fn copy_folder(&self, index: usize, from: &Path) {
+        let copied = Command::new("cp")
+            .arg("-a")
+            .arg(from)
+            .arg(self.dir(index))
+            .status();
+        assert!(copied.unwrap().success());
     }
 
     pub(crate) fn lose_folder(&self, index: usize) {
@@ -84,4 +95,19 @@ pub(crate) async fn until(what: &str, mut condition: impl AsyncFnMut() -> bool) 
 pub(crate) async fn color(node: &Node) -> String {
     let client = node.client().with_timeout(TIMEOUT);
     client.get_as("color").await.unwrap().unwrap()
+}
+
+/// The descriptions and solutions of the findings with this id.
+pub(crate) async fn findings(node: &Node, id: &str) -> String {
+    let client = node.client().with_timeout(TIMEOUT);
+    let all = client.cluster().health().await.unwrap().findings;
+    let texts = all
+        .iter()
+        .filter(|it| it.id == id)
+        .map(|it| format!("{}; {}", it.description, it.solution));
+    texts.collect::<Vec<_>>().join("\n")
+}
+
+pub(crate) async fn recover(replica: &Embedded) {
+    replica.recover().await.unwrap().apply().await.unwrap();
 }

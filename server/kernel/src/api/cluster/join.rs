@@ -165,6 +165,7 @@ pub(super) async fn join(
         context.barrier(deadline).await?;
         check_version(context, request.commands_version)?;
     }
+    listed::note_join(context, digest, &request.address, admitted.id);
     tracing::info!(node = %name, id = admitted.id, address = %request.address, "a node joined");
     let ca_key = if Role::from_wire(admitted.role()).is_some_and(Role::holds_authority) {
         Bytes::copy_from_slice(&authority.key().to_der())

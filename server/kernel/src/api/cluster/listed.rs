@@ -36,7 +36,7 @@ pub(super) async fn prepare_join(
     let Some(list) = context.listed.as_ref().map(|listed| &listed.list) else {
         return Ok(());
     };
-    let has_token = |listed: &&String| list.token_digest(listed) == Some(digest);
+    let has_token = |listed: &&String| list.token_digests(listed).contains(&digest);
     let Some(listed_address) = list.addresses.iter().find(has_token) else {
         return Ok(());
     };
@@ -65,8 +65,9 @@ pub(super) async fn prepare_join(
         // A repeated request.
         return Ok(());
     }
-    if member.removed && is_registered(context, digest) {
-        return Ok(());
+    let mut spellings = list.token_digests(address).into_iter();
+    if member.removed && spellings.any(|digest| is_registered(context, digest)) {
+        return register(context, digest, FIRST_JOIN_MS, deadline).await;
     }
     // Only a recovery and a restore remove members without a record.
     let was_left_behind = member.removed && member.removal.is_none();
@@ -75,9 +76,19 @@ pub(super) async fn prepare_join(
     }
     register(context, digest, FIRST_JOIN_MS, deadline).await?;
     if !member.removed {
-        remove_lost(context, member, deadline).await?;
+        let reason = "the replica at its address has lost its folder";
+        remove_lost(context, member.id, reason, deadline).await?;
     }
     Ok(())
+}
+
+/// Remembers a member that has joined with the secret.
+pub(super) fn note_join(context: &NodeContext, digest: TokenDigest, address: &str, id: u64) {
+    if let Some(listed) = &context.listed
+        && listed.list.token_digests(address).contains(&digest)
+    {
+        context.remember(|starts| starts.by_secret.extend([id]));
+    }
 }
 
 /// Asks the member's own address, so that the secret alone cannot displace a member.
@@ -96,16 +107,16 @@ async fn is_given_up(context: &NodeContext, list: &ReplicaList, member: &Member)
     }
 }
 
-async fn remove_lost(
+pub(crate) async fn remove_lost(
     context: &NodeContext,
-    member: &Member,
+    id: NodeId,
+    reason: &str,
     deadline: Instant,
 ) -> Result<(), Status> {
-    let id = member.id;
     removal::release_vote(context, id, deadline).await?;
     let entry = Entry::by(context.author(), action::REMOVE)
         .target(format!("member {id}"))
-        .reason("the replica at its address has lost its folder");
+        .reason(reason);
     context.audit.record(entry).await?;
     let body = Body::MemberRemove(log::MemberRemove {
         id: id.0,
@@ -144,7 +155,8 @@ pub(super) async fn allow_return(
 ) -> Result<(), Status> {
     let digest = context.read(|state| {
         let member = state.member(id).filter(|_| !has_replaced_ca(state))?;
-        context.listed.as_ref()?.list.token_digest(&member.address)
+        let list = &context.listed.as_ref()?.list;
+        list.token_digests(&member.address).first().copied()
     });
     match digest {
         Some(digest) => register(context, digest, RETURN_MS, deadline).await,

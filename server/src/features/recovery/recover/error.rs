@@ -67,6 +67,12 @@ pub enum RecoverError {
          --keep-identity` or `Embedded::restore`"
     )]
     Damaged(#[from] holdfast_raft::StartError),
+    /// The list of an embedded replica cannot be used, so the folder might be a copy.
+    #[error(transparent)]
+    List(Box<dyn std::error::Error + Send + Sync>),
+    /// A copy could not become a cluster of its own.
+    #[error("this copy of a folder could not get a new id and CA; nothing was changed")]
+    Copy(#[source] Box<crate::restore::RestoreError>),
     /// The new data could not be written.
     #[error(transparent)]
     Snapshot(#[from] holdfast_disk::SnapshotError),
@@ -82,4 +88,17 @@ pub enum RecoverError {
     /// The generation could not be signed.
     #[error(transparent)]
     Key(#[from] KeyError),
+}
+
+impl RecoverError {
+    /// Whether other members may have prevented the recovery, so that it would succeed while they are down.
+    pub(crate) fn is_refusal(&self) -> bool {
+        matches!(
+            self,
+            Self::NotMember
+                | Self::QuorumAnswers { .. }
+                | Self::NewerLog { .. }
+                | Self::AlreadyRecovered { .. }
+        )
+    }
 }

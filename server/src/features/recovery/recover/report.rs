@@ -5,12 +5,32 @@ use std::fmt;
 use holdfast_kernel::dir::generation::utc;
 
 use super::{
-    Examined, Recovery,
+    Examined, Plan, Recovery, Takeover,
     generation::{lock_delay, now},
     survey::Answer,
 };
 
 impl fmt::Display for Recovery {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.0 {
+            Plan::Takeover(takeover) => takeover.fmt(f),
+            Plan::Separation(copy, place) => write!(
+                f,
+                "This folder is a copy of {}, up to revision {}. It will be a cluster of its own at {},\n\
+                 with a new id and CA, so its clients need new contexts. The original cluster is not changed.",
+                copy.dir.configuration().name,
+                copy.state.revision(),
+                place.advertise
+            ),
+            Plan::Repeated(_) => f.write_str(
+                "`recover` does nothing, because the previous start of this folder has called it too. Remove the call; to \
+                 recover again, first start once without it.",
+            ),
+        }
+    }
+}
+
+impl fmt::Display for Takeover {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Examined {
             log, state, dir, ..

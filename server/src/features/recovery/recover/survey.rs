@@ -1,5 +1,7 @@
 //! Asks the other members what is left of the cluster.
 
+use std::collections::BTreeMap;
+
 use futures::future::join_all;
 use holdfast_core::{Role, State};
 use holdfast_kernel::{
@@ -39,17 +41,23 @@ pub(crate) struct Log {
 }
 
 impl Survey {
-    /// Asks the members of `state` except `own`, and the node of a `later` generation.
+    /// Asks the members of `state` except `own`, and the node of a `later` generation. `moved` has newer addresses by name.
     pub(crate) async fn of(
         state: &State,
         own: Option<NodeId>,
         later: Option<&v1::Generation>,
+        moved: &BTreeMap<String, String>,
         instance: &Instance,
     ) -> Self {
         let others = state
             .members()
             .filter(|one| !one.removed && Some(one.id) != own);
         let mut members: Vec<_> = others.map(|member| member.to_wire()).collect();
+        for member in &mut members {
+            if let Some(address) = moved.get(&member.name) {
+                member.address.clone_from(address);
+            }
+        }
         if let Some(later) = later.filter(|it| members.iter().all(|one| one.address != it.address))
         {
             members.push(v1::Member {

@@ -79,7 +79,7 @@ impl KeepIdentity {
         let runtime =
             runtime.map_err(files::failed("could not ask the members of", &options.from))?;
         let instance = Instance::new(tls, earlier.revision());
-        let survey = runtime.block_on(Survey::of(&state, None, None, &instance));
+        let survey = runtime.block_on(Survey::of(&state, None, None, &[].into(), &instance));
         survey.check((0, header.index), |answering| {
             is_majority(&state, answering)
         })?;

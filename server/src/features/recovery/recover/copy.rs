@@ -1,0 +1,74 @@
+//! Makes the copy of a folder a cluster of its own, by restoring its data in its place.
+//!
+//! A new generation would not do: clients would carry it to the original cluster, and stop that for good.
+
+use std::{fs::File, time::SystemTime};
+
+use holdfast_disk::SnapshotJob;
+use holdfast_kernel::dir::{
+    NodeDir, files, node_key,
+    starts::{Place, RecoverCalls},
+};
+
+use super::{Examined, RecoverError, Recovered};
+use crate::{
+    backup::Trust,
+    restore::{Holder, RestoreOptions, restore},
+};
+
+/// Gives the folder a new id, CA and keys. Blocks.
+pub(super) fn separate(
+    mut copy: Examined,
+    job: SnapshotJob,
+    place: Place,
+) -> Result<Recovered, RecoverError> {
+    let backup = copy.workspace.path().join("backup");
+    let file = File::create(&backup).map_err(files::failed("could not create", &backup))?;
+    copy.save(job, &backup, file)?;
+    let unlock = copy.dir.take_unlock();
+    let old = copy.dir.configuration();
+    let mut moved = old.clone();
+    moved.move_to(&place.advertise, Some(&place.listen));
+    let options = RestoreOptions {
+        from: backup,
+        dir: copy.workspace.path().join("node"),
+        name: moved.name,
+        listen: moved.listen,
+        advertise: Some(moved.advertise),
+        http: moved.http,
+        etcd: moved.etcd,
+        trust: Trust::AsItSays,
+        holder: node_key::open(&copy.dir, &unlock)?.map(|key| Holder::Member(old.id, key)),
+        key_protector: old.key_protector,
+        unlock,
+    };
+    let now = SystemTime::now();
+    let mut new = restore(&options, now).map_err(|error| RecoverError::Copy(Box::new(error)))?;
+    new.dir.unlock_with(options.unlock);
+    new.dir.protect_keys()?;
+    new.dir.update_starts(|starts| {
+        starts.by_secret.insert(new.dir.configuration().id.0);
+        starts.recover = RecoverCalls::DONE;
+    })?;
+    copy.dir.forget_moved_peers()?;
+    Ok(Recovered {
+        old_data: copy.workspace.commit_node(&new.dir, new.revision)?,
+        revision: new.revision,
+        leases_from: now,
+    })
+}
+
+/// Returns the folder if its node would contact nobody: it is the only member, and has replaced none by a recovery.
+pub(crate) async fn knows_no_other_node(dir: NodeDir) -> Option<NodeDir> {
+    let has_replaced = !dir.generation().ok()?.content.replaced.is_empty();
+    if has_replaced || dir.last_members().len() > 1 {
+        return None;
+    }
+    if !dir.has_log() {
+        return Some(dir);
+    }
+    // The last members may lack the newest one.
+    let Examined { state, dir, .. } = Examined::read(dir).await.ok()?;
+    let members = state.members().filter(|member| !member.removed).count();
+    (members == 1).then_some(dir)
+}
