@@ -68,7 +68,7 @@ impl Balancer {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_client_waits_for_no_unreachable_member_and_leaves_a_node_without_a_majority()
 -> anyhow::Result<()> {
     let options = ClusterOptions {
