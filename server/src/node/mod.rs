@@ -145,7 +145,10 @@ impl Node {
     ) -> Result<Self, StartError> {
         metric_help::describe();
         let services = |error: &dyn std::fmt::Display| StartError::Services(error.to_string());
-        let runtime = NodeRuntime::new(dir.configuration().worker_threads);
+        let runtime = NodeRuntime::new(
+            dir.configuration().worker_threads,
+            if_removed == IfRemoved::Fail,
+        );
         let runtime = runtime.map_err(|error| services(&error))?;
         let started = runtime.run(Self::start_here(dir, if_removed, listed)).await;
         let mut node = started.map_err(|error| services(&error))??;

@@ -2,8 +2,6 @@
 
 use std::{io, thread};
 
-use tokio::sync::oneshot;
-
 /// Added to the niceness of a background thread. With 10 it gets about a tenth of a request thread's share
 /// of a busy processor.
 const NICENESS: i32 = 10;
@@ -14,17 +12,17 @@ pub async fn run_in_background<T: Send + 'static>(
     name: &str,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, io::Error> {
-    let (answer, answered) = oneshot::channel();
     let work = move || {
         // Applies to this thread only.
         if let Err(error) = rustix::process::nice(NICENESS) {
             tracing::debug!(%error, "background work runs with normal priority");
         }
-        drop(answer.send(work()));
+        work()
     };
-    thread::Builder::new().name(name.to_owned()).spawn(work)?;
-    answered
-        .await
+    let thread = thread::Builder::new().name(name.to_owned());
+    // The work holds files and their locks, so a runtime that shuts down has to wait for it.
+    tokio::task::spawn_blocking(move || thread.spawn(work).map(thread::JoinHandle::join))
+        .await??
         .map_err(|_| io::Error::other("the background thread panicked; see standard error"))
 }
 
@@ -40,6 +38,21 @@ mod tests {
         let lowered = run_in_background("long", || getpriority_process(None).unwrap());
         assert_eq!(lowered.await.unwrap(), (usual + NICENESS).min(19));
         assert_eq!(getpriority_process(None).unwrap(), usual);
+    }
+
+    #[test]
+    fn a_runtime_outlasts_its_background_work() {
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .build()
+            .unwrap();
+        let (progress, mut seen) = tokio::sync::mpsc::unbounded_channel();
+        runtime.spawn(run_in_background("long", move || {
+            progress.send(()).unwrap();
+            thread::sleep(std::time::Duration::from_millis(50));
+        }));
+        runtime.block_on(seen.recv());
+        drop(runtime);
+        assert!(seen.is_closed());
     }
 
     #[tokio::test]
