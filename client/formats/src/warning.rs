@@ -56,6 +56,8 @@ pub enum WarningReason {
     TooLarge,
     /// A shell refuses the name that this key has in an `env` file.
     VariableName,
+    /// YAML's `!!binary` is stored as bytes, but some readers do not decode it.
+    Binary,
 }
 
 impl FileWarning {
@@ -102,6 +104,7 @@ impl fmt::Display for WarningReason {
             }
             Self::Spelling => "these keep their values, but not their spelling: 1.10 becomes 1.1, 0x10 becomes 16, and True becomes true",
             Self::Tag => "these lose their tags",
+            Self::Binary => "these are stored as bytes, but some readers of YAML give their base64 text",
             Self::Computed => {
                 "PHP may compute these, but an export leaves unquoted exactly the expressions of E_*, PHP_* and LOG_* \
                  constants"

@@ -51,10 +51,11 @@ impl Selector {
     pub fn rank(&self, layer: &Layer, is_canary: bool) -> Option<usize> {
         match layer {
             Layer::Default => Some(0),
-            Layer::Cluster => Some(1),
+            Layer::Role(name) if name == EMPTY_ROLE => Some(1),
+            Layer::Cluster => Some(2),
             Layer::Role(name) if name == IMPORT_ROLE => None,
-            Layer::Role(name) if is_canary && name == rollout::ROLE => Some(2),
-            Layer::Role(name) => Some(3 + self.roles.iter().position(|role| role == name)?),
+            Layer::Role(name) if is_canary && name == rollout::ROLE => Some(3),
+            Layer::Role(name) => Some(4 + self.roles.iter().position(|role| role == name)?),
             Layer::Node(name) => {
                 let names = names_of(self.node.as_ref()?);
                 let place = names.iter().position(|it| it.eq_ignore_ascii_case(name))?;
@@ -95,12 +96,25 @@ pub fn split_name(name: &str) -> Result<(&str, Layer), &'static str> {
 
 /// Whether a key describes the file that was imported to its folder.
 pub fn describes_import(key: &[u8]) -> bool {
-    let rest = key.strip_suffix(IMPORT_ROLE.as_bytes());
-    rest.is_some_and(|rest| rest.ends_with(b"@role:"))
+    has_role(key, IMPORT_ROLE)
 }
 
 /// The role of the keys that describe an imported file. No service has it, so they are in no configuration.
 pub const IMPORT_ROLE: &str = "_import";
+
+/// Whether a key stands for a field that `put_config` has saved without content.
+pub fn marks_empty(key: &[u8]) -> bool {
+    has_role(key, EMPTY_ROLE)
+}
+
+/// The role of those keys. It applies everywhere, below all other keys. Released services do not have it, so they never see
+/// its values: they would refuse `null`, and apply no defaults to `{}`.
+pub const EMPTY_ROLE: &str = "_empty";
+
+fn has_role(key: &[u8], role: &str) -> bool {
+    let rest = key.strip_suffix(role.as_bytes());
+    rest.is_some_and(|rest| rest.ends_with(b"@role:"))
+}
 
 /// The names that mean a host, the most exact first. The last is the one that `kvd init --start` gives to its node.
 fn names_of(host: &str) -> [String; 3] {

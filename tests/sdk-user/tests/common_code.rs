@@ -113,6 +113,11 @@ async fn a_node_turns_off_a_saved_group() {
         let layers = client.config_layers(&key, &place).await.unwrap();
         assert_eq!(layers.entries[0].counts, is_on);
     }
+
+    let without_empty = Routes::from_iter(saved.into_iter().take(1));
+    client.put_config("shop/", &without_empty).await.unwrap();
+    let config = client.config::<Routes>("shop/").open().await.unwrap();
+    assert_eq!(*config.load(), without_empty);
 }
 
 #[tokio::test]

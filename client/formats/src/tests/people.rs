@@ -239,6 +239,12 @@ fn text_that_other_programs_read_differently_is_reported() {
 fn yaml_binary_values_are_bytes() {
     let file = "a: !!binary aGVsbG8=\nb: !!binary |\n  aGVs\n  bG8=\nc: |\n  d: !!binary x\n\
                 e: \"x: !!binary\"\nf: 1\n";
+    let content = crate::SettingsFile::new(Format::Yaml.into()).read(file.as_bytes());
+    let warnings = content.unwrap().warnings;
+    assert_eq!(
+        super::warned(&warnings, crate::WarningReason::Binary),
+        ["a", "b"]
+    );
     assert_parameters(
         parsed(file, Format::Yaml),
         [

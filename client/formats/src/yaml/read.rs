@@ -162,7 +162,10 @@ impl Builder {
             (None, false) => (Content::text(text), false),
         };
         let mut node = Node::new(line, content);
-        node.warning = is_ambiguous.then_some(WarningReason::YamlVersions);
+        node.warning = match node.content {
+            Content::Scalar(Value::Bytes(_)) => Some(WarningReason::Binary),
+            _ => is_ambiguous.then_some(WarningReason::YamlVersions),
+        };
         TagEffect::of(tag).apply(&mut node);
         let node = node.spelled(text);
         let name = self.open.last_mut().and_then(|open| match &mut open.parts {

@@ -7,7 +7,7 @@ use figment::{
     providers::Serialized,
     value::{Dict, Map},
 };
-use holdfast_model::setting::Setting;
+use holdfast_model::setting::{Clash, Setting};
 
 use crate::{Client, ConfigError, MirrorView, Place};
 
@@ -52,8 +52,10 @@ impl ConfigProvider {
     ) -> Result<Self, ConfigError> {
         let mut chosen = place.choose(&prefix, view)?;
         chosen.retain(|_, chosen| !chosen.entry.is_secret());
-        // In a clash the value gives way to the group, as figment has a place for one of them only.
-        let (settings, _) = Setting::of_layers(None, place.ranked(&chosen), None);
+        let (settings, clashes) = Setting::of_layers(None, place.ranked(&chosen), None);
+        for Clash::Below(left_out, kept) | Clash::Spelling(left_out, kept) in clashes {
+            tracing::warn!(prefix, %left_out, %kept, "two keys set one field; delete one of them");
+        }
         Ok(Self { prefix, settings })
     }
 }

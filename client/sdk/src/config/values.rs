@@ -4,11 +4,15 @@ mod nulls;
 
 use std::collections::BTreeMap;
 
-use holdfast_model::rollout::INSTANCES_FIELD;
+use holdfast_model::{
+    layer::{EMPTY_ROLE, marks_empty},
+    rollout::INSTANCES_FIELD,
+};
 use holdfast_proto::{Key, KeyRange, Value, name};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Map, Value as Json};
 
+use self::nulls::NotNone;
 use crate::{
     Client, FieldError, Operation, RangeOptions, ReadError, Transacted, Transaction, WriteError,
     config::typed::read_value,
@@ -76,20 +80,21 @@ impl Client {
         config: &impl Serialize,
     ) -> Result<Transacted, WriteError> {
         let prefix = prefix.into();
-        let mut fields = fields(&prefix, config).map_err(invalid)?;
+        let fields = fields(&prefix, config).map_err(invalid)?;
         let range = KeyRange::prefix(prefix.clone());
         let existing = self.range_all(range, RangeOptions::default()).await;
         let existing = existing.map_err(WriteError::before_writing)?;
-        // A group with a secret is not empty.
         let secrets = existing.entries.iter().filter(|entry| entry.is_secret());
         let secrets = secrets.filter_map(|entry| entry.key.as_str());
         for secret in secrets.filter(|key| !key.contains('@')) {
-            make_room(secret, &mut fields).map_err(invalid)?;
+            check_no_value_above(secret, &fields).map_err(invalid)?;
         }
-        let is_field = |key: &Key| !key.as_bytes().contains(&b'@') && !fields.contains_key(key);
         let mut transaction = Transaction::new();
         for entry in &existing.entries {
-            if !entry.is_secret() && is_field(&entry.key) {
+            let key = entry.key.as_bytes();
+            let is_override = key.contains(&b'@') && !marks_empty(key);
+            let is_kept = entry.is_secret() || is_override;
+            if !is_kept && !fields.contains_key(&entry.key) {
                 transaction = transaction.then(Operation::delete(&entry.key));
             }
         }
@@ -125,31 +130,35 @@ pub(super) fn fields(
     add(prefix, &top, &mut fields)?;
     for (field, value) in not_none {
         let key = format!("{prefix}{field}");
-        make_room(&key, &mut fields)?;
-        fields.insert(parse(&key)?, value);
+        for group in groups_above(&key) {
+            fields.remove(&empty_key(group)?);
+        }
+        match value {
+            NotNone::Infinite(number) => fields.insert(parse(&key)?, number.into()),
+            NotNone::Unit => fields.insert(empty_key(&key)?, Value::Json("null".to_owned())),
+        };
     }
     Ok(fields)
 }
 
-/// Removes the empty groups above a key. Fails if a value is there, which no service could read beside that key.
-fn make_room(key: &str, fields: &mut BTreeMap<Key, Value>) -> Result<(), String> {
-    for (end, _) in key.match_indices('/') {
-        if let Ok(above) = parse(&key[..end])
-            && fields
-                .remove(&above)
-                .is_some_and(|value| value != empty_group())
-        {
-            return Err(format!(
-                "{above} would have a value, but {key} is below it; delete that key first"
-            ));
-        }
+/// No service could read a value beside a key below it.
+fn check_no_value_above(key: &str, fields: &BTreeMap<Key, Value>) -> Result<(), String> {
+    let mut groups = groups_above(key).filter_map(|group| parse(group).ok());
+    match groups.find(|group| fields.contains_key(group)) {
+        Some(above) => Err(format!(
+            "{above} would have a value, but {key} is below it; delete that key first"
+        )),
+        None => Ok(()),
     }
-    Ok(())
 }
 
-/// Tells an empty group from `None`, and keeps an entry of a map whose fields are all `None`.
-fn empty_group() -> Value {
-    Value::Json("{}".to_owned())
+fn groups_above(key: &str) -> impl Iterator<Item = &str> {
+    key.match_indices('/').map(|(end, _)| &key[..end])
+}
+
+/// The key that tells a field without content from `None`.
+fn empty_key(field: &str) -> Result<Key, String> {
+    parse(&format!("{field}@role:{EMPTY_ROLE}"))
 }
 
 fn parse(key: &str) -> Result<Key, String> {
@@ -166,7 +175,10 @@ fn add(
         let value = match json {
             // A missing key is `None`.
             Json::Null => continue,
-            Json::Object(below) if below.values().all(Json::is_null) => empty_group(),
+            Json::Object(below) if below.values().all(Json::is_null) => {
+                fields.insert(empty_key(&key)?, Value::Json("{}".to_owned()));
+                continue;
+            }
             Json::Object(below) => {
                 add(&format!("{key}/"), below, fields)?;
                 continue;
@@ -226,10 +238,9 @@ mod tests {
 
     #[test]
     fn a_secret_fills_an_empty_group_but_cannot_be_below_a_value() {
-        let mut fields = fields("", &json!({"db": {}, "login": "off"})).unwrap();
-        make_room("db/password", &mut fields).unwrap();
-        assert_eq!(fields.len(), 1);
-        assert!(make_room("login/password", &mut fields).is_err());
+        let fields = fields("", &json!({"db": {}, "login": "off"})).unwrap();
+        assert!(check_no_value_above("db/password", &fields).is_ok());
+        assert!(check_no_value_above("login/password", &fields).is_err());
     }
 
     #[test]

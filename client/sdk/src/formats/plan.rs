@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_formats::{is_empty_table, is_same_value};
-use holdfast_model::layer::{Layer, describes_import, split_name};
+use holdfast_model::layer::{Layer, describes_import, marks_empty, split_name};
 
 use crate::{Condition, Key, KeyRange, Operation, Relation, Secret, Target, Transaction, Value};
 
@@ -272,6 +272,9 @@ impl Comparison {
     }
 
     fn is_lasting_override(&self, key: &Key) -> bool {
+        if marks_empty(key.as_bytes()) {
+            return false;
+        }
         let Some(Ok((field, Layer::Role(_) | Layer::Node(_)))) = key.as_str().map(split_name)
         else {
             return false;

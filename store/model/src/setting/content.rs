@@ -58,7 +58,7 @@ impl<S> Content<S> {
                 vec![text(&number), number.try_into().ok().map(Scalar::Signed)]
             }
             // Not text, because `1.10` is stored as 1.1.
-            Some(Scalar::Float(_)) => Vec::new(),
+            Some(Scalar::Float(number)) => vec![Scalar::whole(number)],
             Some(Scalar::Text(text)) => vec![Scalar::parse(&text)],
             None => vec![self.date()],
         };
@@ -118,6 +118,12 @@ impl Scalar {
             .or_else(|_| text.parse().map(Self::Float))
             .or_else(|_| text.parse().map(Self::Boolean))
             .ok()
+    }
+
+    /// The integer that a number such as 3.0 is, also for JSON Schema. A larger one may have been rounded.
+    fn whole(number: f64) -> Option<Self> {
+        let is_exact = number.abs() < (1_u64 << f64::MANTISSA_DIGITS) as f64;
+        (is_exact && number.fract() == 0.0).then_some(Self::Signed(number as i64))
     }
 
     pub(super) fn of_number(number: &Number) -> Self {

@@ -112,6 +112,41 @@ fn nothing_that_is_stored_is_lost_to_a_lenient_reading() {
 
     let spellings = open::<BTreeMap<IpAddr, u8>>(&json!({"FE80::1": 2}), &json!({"fe80::1": 1}));
     assert!(spellings.unwrap().load().values().eq([&2]));
+    let numbers = read::<BTreeMap<u8, u8>>(json!({"field/01": 2}), json!({"field": {"1": 1}}));
+    assert_eq!(numbers, "{1: 2}");
+}
+
+#[test]
+fn neighbouring_untagged_enums_are_converted_independently() {
+    let items = [
+        json!({"path": "p"}),
+        json!({"path": 1}),
+        json!({"bucket": "b", "region": "r"}),
+        json!({"bucket": 1, "region": 1}),
+    ];
+    for choice in 0..64 {
+        let list = [1, 4, 16].map(|place| &items[choice / place % 4]);
+        let read = read::<Vec<Archive>>(json!({"field": list}), json!({}));
+        assert!(read.starts_with('['), "{list:?}: {read}");
+    }
+}
+
+#[test]
+fn a_whole_number_is_an_integer_as_in_a_schema() {
+    assert_eq!(read::<u8>(json!({"field": 3.0}), json!({})), "3");
+    for inexact in [3.5, 1e17] {
+        assert!(read::<u64>(json!({"field": inexact}), json!({})).starts_with("field: "));
+    }
+}
+
+#[test]
+fn any_key_replaces_what_was_saved_as_empty() {
+    type Either = Result<BTreeMap<String, u8>, u8>;
+    let defaults = || json!({"field": {"Err": 1}});
+    let mut keys = json!({"field/Ok@role:_empty": {}});
+    assert_eq!(read::<Either>(keys.clone(), defaults()), "Ok({})");
+    keys["field/Err"] = json!(2);
+    assert_eq!(read::<Either>(keys, defaults()), "Err(2)");
 }
 
 #[test]

@@ -11,8 +11,8 @@ use tempfile::NamedTempFile;
 
 use super::family::{Enums, FlatEnums, FlatMap, FlatPlain, Plain, Settings, Wide, any};
 use crate::{
-    Config, ConfigError, ConfigProvider, Entry, Key, Layer, MirrorView, Place, SchemaChecker,
-    Value,
+    Config, ConfigError, ConfigProvider, ConfigSchema, Entry, Key, Layer, MirrorView, Place,
+    SchemaChecker, Value,
     config::{schema::generate::schema_of, typed::read_value, values::fields},
     testing::MemoryStore,
 };
@@ -32,6 +32,25 @@ fn what_was_saved_reads_back_equal() {
         assert_reads(&fields("", &value).unwrap(), &json!({}), &value);
     }
     for_types!(law: Plain, FlatPlain, Enums, FlatEnums, FlatMap, Wide);
+}
+
+/// They refuse `null`, and apply no defaults to `{}`.
+#[test]
+fn released_services_see_no_key_for_what_is_empty() {
+    fn law<T: Settings>(random: &mut StdRng) {
+        let keys = fields("", &any::<T>(random)).unwrap();
+        let mut seen = keys.clone();
+        seen.retain(|key, _| !key.as_bytes().contains(&b'@'));
+        let empty = [null(), Value::Json("{}".to_owned())];
+        assert!(!seen.values().any(|it| empty.contains(it)), "{seen:?}");
+
+        let mut schema = ConfigSchema::new("", "web", "1", schema_of::<T>("", "web", "1").schema);
+        schema.defaults = json!(any::<T>(random));
+        let checker = SchemaChecker::new(schema).unwrap();
+        let place = Place::default();
+        assert_eq!(checker.check(&place, &keys), checker.check(&place, &seen));
+    }
+    for_types!(law: Plain, Enums);
 }
 
 #[test]
@@ -90,6 +109,8 @@ fn integers_and_booleans_are_read_from_text_and_as_text() {
         retype(&mut json, random);
         assert_reads(&fields("", &json).unwrap(), &json!({}), &value);
     }
+    // Two different enums fail after the same number of complaints.
+    law::<FlatEnums>(&mut StdRng::seed_from_u64(17_733_745_829_433_760_258));
     for_types!(law: Plain, FlatPlain, Enums, FlatEnums, FlatMap);
 }
 
@@ -99,7 +120,7 @@ fn a_required_group_without_keys_is_empty() {
         let value: T = any(random);
         let mut keys = fields("", &value).unwrap();
         for group in ["rates", "pages", "pool", "tenants"] {
-            keys.remove(&key(group));
+            keys.remove(&key(&format!("{group}@role:_empty")));
         }
         assert_reads(&keys, &json!({}), &value);
     }
@@ -181,6 +202,7 @@ fn the_highest_layer_chooses_the_variant_and_keeps_common_fields() {
         let value: T = serde_json::from_value(expected).unwrap();
         let config = assert_reads(&keys, &defaults, &value);
         for field in fields("", &value).unwrap().keys().map(Key::to_string) {
+            let field = field.replace("@role:_empty", "");
             let is_highest = matches!(config.explain(&field).expect(&field).layer, Layer::Node(_));
             assert_eq!(is_highest, !inherited.contains(&field), "{field}");
         }
@@ -197,7 +219,7 @@ fn an_invalid_value_is_refused_by_name_and_never_replaced_by_a_default() {
         *value = Value::Json(r#"[[["hunter2"]]]"#.to_owned());
         let field = field.to_string();
         let error = open::<T>(&keys, &defaults).expect_err(&field).to_string();
-        let group = field.split('/').next().unwrap();
+        let group = field.split(['/', '@']).next().unwrap();
         assert!(error.starts_with(group), "{field}: {error}");
         assert!(!error.contains("hunter2"), "{error}");
         assert!(!problems::<T>(&keys, &defaults).is_empty(), "{field}");

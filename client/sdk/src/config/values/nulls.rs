@@ -1,14 +1,20 @@
 //! Finds the values that serde_json turns into `null` although they are not `None`, so that no absent key stands for them.
 
-use holdfast_proto::{Value, name};
+use holdfast_proto::name;
 use serde::{
     Serialize,
     ser::{self, Error as _},
 };
 use serde_json::{Error, Value as Json};
 
-/// Their fields and what to store there. An error begins with the field that cannot be stored.
-pub(super) fn not_none(config: &impl Serialize) -> Result<Vec<(String, Value)>, String> {
+pub(super) enum NotNone {
+    Infinite(f64),
+    /// Only its name matters.
+    Unit,
+}
+
+/// Returns them with their fields. An error begins with the field that cannot be stored.
+pub(super) fn not_none(config: &impl Serialize) -> Result<Vec<(String, NotNone)>, String> {
     let mut finder = Finder::default();
     match config.serialize(&mut finder) {
         Ok(()) => Ok(finder.found),
@@ -24,7 +30,7 @@ struct Finder {
     within: Within,
     /// The configuration is a map, such as a JSON value, whose `null` is what a service reads as `None`.
     is_untyped: bool,
-    found: Vec<(String, Value)>,
+    found: Vec<(String, NotNone)>,
 }
 
 /// What a value is the whole content of.
@@ -57,7 +63,7 @@ impl Finder {
         Ok(())
     }
 
-    fn store(&mut self, value: Value) -> Result<(), Error> {
+    fn store(&mut self, value: NotNone) -> Result<(), Error> {
         self.found.push((self.path.join("/"), value));
         Ok(())
     }
@@ -125,7 +131,7 @@ impl ser::Serializer for &mut Finder {
                 "NaN cannot be stored, nor infinity within a list; use a finite number",
             ))
         } else {
-            self.store(Value::Float(number))
+            self.store(NotNone::Infinite(number))
         }
     }
 
@@ -134,7 +140,7 @@ impl ser::Serializer for &mut Finder {
             Within::Some => Err(Error::custom(
                 "`Some` without a value would read back as `None`; use an enum",
             )),
-            Within::Variant if !self.in_list => self.store(Value::Json("null".to_owned())),
+            Within::Variant if !self.in_list => self.store(NotNone::Unit),
             _ => Ok(()),
         }
     }

@@ -4,7 +4,10 @@ use std::mem;
 
 use holdfast_model::setting::Origin;
 
-use super::{FieldError, Id, Node, complaint::Run};
+use super::{
+    FieldError, Id, Node,
+    complaint::{Complaint, Run},
+};
 
 /// Reads a node into its type.
 pub(super) type Attempt<'a> = &'a mut dyn FnMut(&mut Node) -> Result<(), FieldError>;
@@ -80,6 +83,20 @@ impl<'a> Trials<'a> {
         let without = self.run();
         self.node(&path).state.is_hidden = false;
         with.fatal() != without.fatal() || with.complaints.len() != without.complaints.len()
+    }
+
+    /// Whether the type reads the node at a path even while another one is hidden.
+    pub(super) fn is_reached_without(&mut self, at: &Path, other: Id) -> bool {
+        let Some(other) = self.find(other) else {
+            return false;
+        };
+        let mut probe = Node::absent(&self.node(at).name);
+        probe.state.is_hidden = true;
+        let is_read = Complaint::Hidden(probe.state.id);
+        self.node(&other).state.is_hidden = true;
+        let run = self.run_instead(at, probe);
+        self.node(&other).state.is_hidden = false;
+        run.complaints.contains(&is_read)
     }
 
     pub(super) fn node(&mut self, path: &Path) -> &mut Node {

@@ -145,7 +145,8 @@ impl Walk {
     /// Whether a conversion would lose another value, because an earlier variant then fits.
     fn displaces(&self, trials: &mut Trials<'_>, at: &Path, converted: &Node) -> bool {
         let mut used = self.unchecked.clone();
-        used.retain(|id| trials.is_used(*id));
+        // A value that the type needs before it even reaches this one cannot be lost.
+        used.retain(|id| trials.is_reached_without(at, *id) && trials.is_used(*id));
         !used.is_empty()
             && trials.tentatively(&[], |trials| {
                 *trials.node(at) = converted.clone();
