@@ -34,9 +34,12 @@ fn is_own_alias(address: &str, ip: IpAddr) -> bool {
     let Some(host) = host_of(address).filter(|host| !means_loopback(host)) else {
         return false;
     };
-    let is_own_name =
-        first_label(host).eq_ignore_ascii_case(first_label(&holdfast_os::host_name()));
-    ip == OWN_ON_DEBIAN || (is_own_name && ip.is_loopback())
+    ip == OWN_ON_DEBIAN || (is_own_name(host) && ip.is_loopback())
+}
+
+/// Whether a host is named like this machine, in whichever domain.
+pub(crate) fn is_own_name(host: &str) -> bool {
+    first_label(host).eq_ignore_ascii_case(first_label(&holdfast_os::host_name()))
 }
 
 /// Whether the address names the loopback interface.

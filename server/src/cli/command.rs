@@ -6,6 +6,7 @@
 mod backup;
 mod init;
 mod join;
+mod list;
 mod operator;
 mod recover;
 mod set_address;
@@ -28,6 +29,7 @@ use self::{
     backup::{RestoreArguments, VerifyArguments},
     init::InitArguments,
     join::JoinArguments,
+    list::ListArguments,
     operator::OperatorArguments,
     recover::RecoverArguments,
     set_address::SetAddressArguments,
@@ -106,6 +108,9 @@ enum Command {
     #[command(after_help = "Example:\n  kvd operator renew --dir /var/lib/holdfast")]
     Operator(OperatorArguments),
     /// Run the node of a folder
+    ///
+    /// With --members, the same command on every machine also forms the cluster, in any order. The first start waits
+    /// until all of them run.
     #[command(after_help = "Example:\n  kvd run --dir /var/lib/holdfast")]
     Run(RunArguments),
     /// Run a local cluster until ctrl-c, one process for each node
@@ -122,9 +127,11 @@ enum Command {
 
 #[derive(Debug, Args)]
 struct RunArguments {
-    /// Folder of the node, created by `kvd init`, `kvd join` or `kvd restore`
+    /// Folder of the node, created by `kvd init`, `kvd join` or `kvd restore`; with --members also a new one
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
+    #[command(flatten)]
+    list: ListArguments,
     /// Serve /metrics, /healthz and /readyz here; overrides node.toml
     #[arg(long, value_name = "HOST:PORT", value_parser = address)]
     http: Option<String>,
@@ -230,7 +237,7 @@ impl Arguments {
             Command::VerifyBackup(arguments) => arguments.execute(),
             Command::SetAddress(arguments) => arguments.execute(),
             Command::Operator(arguments) => arguments.execute(),
-            Command::Run(arguments) => run::run(&arguments.options()).map_err(Into::into),
+            Command::Run(arguments) => arguments.execute(),
             Command::Dev(arguments) => {
                 if let Some(dir) = &arguments.dir {
                     owner::warn_if_shared(dir);
@@ -254,8 +261,8 @@ impl Arguments {
 }
 
 impl RunArguments {
-    fn options(self) -> RunOptions {
-        RunOptions {
+    fn execute(self) -> Result<(), Box<dyn Error>> {
+        let options = RunOptions {
             dir: self.dir,
             http: self.http,
             etcd: self.etcd_listen,
@@ -265,6 +272,10 @@ impl RunArguments {
             log: self.log,
             log_format: self.log_format,
             follow_parent: self.follow_parent,
+        };
+        match self.list.read()? {
+            Some(list) => run::listed::run(&options, &list),
+            None => Ok(run::run(&options)?),
         }
     }
 }

@@ -1,10 +1,15 @@
 //! `kvd run`: runs one node as a process.
 
-use std::{io, path::PathBuf, sync::Arc, time::Duration};
+pub(super) mod listed;
+mod monitoring;
+
+use std::{io, path::PathBuf, time::Duration};
 
 use holdfast_kernel::dir::{DirError, NodeDir, NodeKeyFileError, node_key};
 use holdfast_os::StopSignals;
+use tokio::runtime::{Builder, Runtime};
 
+use self::monitoring::Monitoring;
 use crate::{
     cli::{
         orphan,
@@ -12,7 +17,7 @@ use crate::{
         root_identity, systemd,
         telemetry::{self, LogFormat, LogLevel, TelemetryError},
     },
-    http::{HttpError, HttpServer, NodeVitals},
+    http::HttpError,
     node::{Node, StartError},
 };
 
@@ -68,29 +73,51 @@ pub enum RunError {
 
 /// Runs the node until it is told to stop.
 pub fn run(options: &RunOptions) -> Result<(), RunError> {
+    set_up_process(options)?;
+    let mut owner = AsOwner::of(&options.dir)?;
+    let mut dir = NodeDir::open(owner.path())?;
+    configure(&mut dir, options)?;
+    if !dir.configuration().witness {
+        dir.unlock_with(owner.as_caller(|| node_key::unlock(&dir, options.passphrase_fd))??);
+    }
+    owner.make_permanent()?;
+    runtime()?.block_on(async {
+        let stop = StopSignals::listen()?;
+        let http = dir.configuration().http.clone();
+        let metrics = telemetry::start_metrics()?;
+        let node = Node::start(dir).await?;
+        // `kvd dev` has started it.
+        if options.follow_parent {
+            node.context().program.set_without_unit();
+        }
+        let monitoring = Monitoring::open(http.as_deref(), metrics).await?;
+        serve(node, &monitoring, stop, async |_| ()).await
+    })
+}
+
+fn set_up_process(options: &RunOptions) -> Result<(), RunError> {
     if options.follow_parent {
         orphan::follow_parent()?;
     }
     telemetry::start_logs(&options.log, options.log_format)?;
-    let mut owner = AsOwner::of(&options.dir)?;
-    let mut dir = NodeDir::open(owner.path())?;
+    forbid_core_dumps()?;
+    allow_many_connections();
+    Ok(())
+}
+
+/// Lets the options override `node.toml`.
+fn configure(dir: &mut NodeDir, options: &RunOptions) -> Result<(), DirError> {
     dir.configure(|configuration| {
         configuration.http = options.http.clone().or(configuration.http.take());
         configuration.etcd = options.etcd.clone().or(configuration.etcd.take());
         configuration.etcd_plaintext |= options.etcd_plaintext;
         configuration.worker_threads = options.worker_threads.or(configuration.worker_threads);
-    })?;
-    forbid_core_dumps()?;
-    allow_many_connections();
-    if !dir.configuration().witness {
-        dir.unlock_with(owner.as_caller(|| node_key::unlock(&dir, options.passphrase_fd))??);
-    }
-    owner.make_permanent()?;
-    // The node has threads of its own; this one serves metrics and waits for signals.
-    tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?
-        .block_on(serve(dir))
+    })
+}
+
+/// The node has threads of its own; this one serves metrics and waits for signals.
+fn runtime() -> io::Result<Runtime> {
+    Builder::new_current_thread().enable_all().build()
 }
 
 /// A core dump would contain the keys of the cluster. Also prevents other processes of the same user from reading this
@@ -142,34 +169,27 @@ async fn report_readiness(node: &Node, describe: impl Fn() -> String) {
     }
 }
 
-async fn serve(dir: NodeDir) -> Result<(), RunError> {
-    let name = dir.configuration().name.clone();
-    let mut stop = StopSignals::listen()?;
-    let http = dir.configuration().http.clone();
-    let metrics = telemetry::start_metrics()?;
-    let node = Node::start(dir).await?;
-    let (vitals, recorded) = (NodeVitals::of(&node), metrics.clone());
-    node.serve_metrics(move || crate::http::render(&vitals, &recorded));
-    let http = match http {
-        Some(address) => {
-            let vitals = Arc::new(NodeVitals::of(&node));
-            Some(HttpServer::start(&address, vitals, metrics).await?)
-        }
-        None => {
-            node.run_in_background(|context| {
-                crate::http::run_upkeep(metrics, context.closing.clone())
-            });
-            None
-        }
-    };
-    node.run_in_background(|context| root_identity::serve(context, node.health()));
+/// Runs until the node stops or a signal arrives. The node reports that it is ready only after `settle`.
+async fn serve(
+    node: Node,
+    monitoring: &Monitoring,
+    mut stop: StopSignals,
+    settle: impl AsyncFnOnce(&Node),
+) -> Result<(), RunError> {
+    let name = node.name();
     let address = node.address().to_string();
+    let http = monitoring.address().map(|address| address.to_string());
+    node.run_in_background(|context| root_identity::serve(context, node.health()));
     systemd::ready();
-    let http = http.as_ref().map(|http| http.address().to_string());
-    let reporting = report_readiness(&node, || {
-        tracing::info!(%name, %address, http, "the node serves");
-        format!("{name} serves at {address}")
-    });
+    let reporting = async {
+        settle(&node).await;
+        monitoring.follow(&node);
+        report_readiness(&node, || {
+            tracing::info!(%name, %address, http, "the node serves");
+            format!("{name} serves at {address}")
+        })
+        .await;
+    };
     tokio::select! {
         () = reporting => {}
         stopped = node.wait() => return Err(stopped.into()),

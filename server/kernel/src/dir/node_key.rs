@@ -262,5 +262,6 @@ fn how_to_unlock(protector: Protector) -> &'static str {
 }
 
 const NODE_KEY: &str = "node.key";
-const PASSPHRASE: &str = "HOLDFAST_PASSPHRASE";
+#[doc(hidden)]
+pub const PASSPHRASE: &str = "HOLDFAST_PASSPHRASE";
 const CREDENTIAL: &str = "holdfast-node-key";

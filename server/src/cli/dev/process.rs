@@ -94,6 +94,10 @@ impl LocalNode {
             .arg(&self.dir)
             .args(["--http", &self.http, "--etcd-listen", &self.etcd])
             .args(etcd_plaintext.then_some("--etcd-plaintext"))
+            // Those belong to another cluster.
+            .env_remove("HOLDFAST_MEMBERS")
+            .env_remove("HOLDFAST_CLUSTER_SECRET_FILE")
+            .env_remove("HOLDFAST_RECOVERY_SECRET_FILE")
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .stderr(log)

@@ -5,6 +5,7 @@ mod advice;
 mod apps;
 mod build;
 mod cluster;
+mod container;
 mod daemons;
 mod failover;
 mod found;

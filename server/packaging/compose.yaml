@@ -1,0 +1,38 @@
+# Three nodes with the same settings. docs/reference/install.md explains how to build the image and create the secrets.
+
+x-node: &node
+  image: holdfast
+  command: [kvd, run, --dir, /var/lib/holdfast, --http, "0.0.0.0:7201"]
+  environment:
+    HOLDFAST_MEMBERS: n1:7101,n2:7101,n3:7101
+    HOLDFAST_CLUSTER_SECRET_FILE: /run/secrets/cluster
+    HOLDFAST_RECOVERY_SECRET_FILE: /run/secrets/recovery
+  secrets: [cluster, recovery]
+  read_only: true
+  restart: unless-stopped
+  stop_grace_period: 30s
+
+services:
+  n1:
+    <<: *node
+    hostname: n1
+    volumes: ["n1:/var/lib/holdfast"]
+  n2:
+    <<: *node
+    hostname: n2
+    volumes: ["n2:/var/lib/holdfast"]
+  n3:
+    <<: *node
+    hostname: n3
+    volumes: ["n3:/var/lib/holdfast"]
+
+volumes:
+  n1: {}
+  n2: {}
+  n3: {}
+
+secrets:
+  cluster:
+    file: secrets/cluster
+  recovery:
+    file: secrets/recovery

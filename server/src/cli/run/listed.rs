@@ -1,0 +1,112 @@
+//! `kvd run --members`: the start of an [`Embedded`] replica, in a process of its own.
+
+use std::{error::Error, path::Path};
+
+use holdfast_kernel::dir::{KeyUnlock, NodeDir, NodeKeyFileError, node_key};
+use holdfast_os::StopSignals;
+use holdfast_seal::Protector;
+use zeroize::Zeroizing;
+
+use super::{
+    RunOptions, configure,
+    monitoring::{Monitoring, WAITING},
+    runtime, serve, set_up_process,
+};
+use crate::{
+    Embedded,
+    cli::{owner::AsOwner, systemd, telemetry},
+    embedded::EmbeddedError,
+    node::{IfRemoved, Node},
+};
+
+/// What all members share, and which of them this one is.
+pub(crate) struct ListOptions {
+    pub(crate) members: Vec<String>,
+    pub(crate) cluster_secret: Zeroizing<String>,
+    pub(crate) recovery_secret: Option<Zeroizing<String>>,
+    pub(crate) advertise: String,
+    pub(crate) listen: Option<String>,
+}
+
+/// Founds, joins or opens the node, and runs it until it is told to stop.
+pub(crate) fn run(options: &RunOptions, list: &ListOptions) -> Result<(), Box<dyn Error>> {
+    set_up_process(options)?;
+    let mut owner = AsOwner::of_new(&options.dir)?;
+    // If it cannot be read, the start says why.
+    let stored = NodeDir::open_without_lock(owner.path()).ok();
+    let unlock = owner.as_caller(|| unlock(stored.as_ref(), options.passphrase_fd))??;
+    owner.make_permanent()?;
+    let mut replica = list.replica(owner.path(), stored.as_ref());
+    if let KeyUnlock::Passphrase(passphrase) = &unlock {
+        replica = replica.passphrase(str::from_utf8(passphrase.expose())?);
+    }
+    runtime()?.block_on(async {
+        let mut stop = StopSignals::listen()?;
+        let stored_http = || stored.as_ref()?.configuration().http.as_deref();
+        let http = options.http.as_deref().or_else(stored_http);
+        let monitoring = Monitoring::open(http, telemetry::start_metrics()?).await?;
+        let waiting = async {
+            // The next machine may be started only when `systemctl start` has returned on this one.
+            if stored.is_none() {
+                systemd::ready();
+                systemd::status(WAITING);
+            }
+            stop.received().await
+        };
+        let node = tokio::select! {
+            biased;
+            node = start(&replica, options, unlock) => node?,
+            signal = waiting => {
+                tracing::info!(signal, "stopping");
+                return Ok(());
+            }
+        };
+        let settle = async |node: &Node| {
+            if let Err(error) = replica.settle(node).await {
+                tracing::warn!(%error, "the node could not complete its start");
+            }
+        };
+        Ok(serve(node, &monitoring, stop, settle).await?)
+    })
+}
+
+impl ListOptions {
+    fn replica(&self, dir: &Path, stored: Option<&NodeDir>) -> Embedded {
+        let mut replica = Embedded::new(dir)
+            .advertise(&self.advertise)
+            .cluster(&*self.cluster_secret, &self.members);
+        // A node that has not moved does not begin to listen on further interfaces.
+        let stored = stored.map(NodeDir::configuration);
+        let unmoved = stored.filter(|stored| stored.advertise == self.advertise);
+        if let Some(listen) = self.listen.as_ref().or(unmoved.map(|it| &it.listen)) {
+            replica = replica.listen(listen);
+        }
+        if let Some(secret) = &self.recovery_secret {
+            replica = replica.recovery_secret(secret.as_str());
+        }
+        replica
+    }
+}
+
+/// A passphrase protects a new folder. If the folder is older and has no protection, the start reports that.
+fn unlock(stored: Option<&NodeDir>, fd: Option<u32>) -> Result<KeyUnlock, NodeKeyFileError> {
+    let has_passphrase = fd.is_some() || std::env::var_os(node_key::PASSPHRASE).is_some();
+    match stored.filter(|dir| dir.configuration().key_protector != Protector::File) {
+        Some(protected) => node_key::unlock(protected, fd),
+        None if has_passphrase => node_key::unlock_as(Protector::Passphrase, true, fd),
+        None => Ok(KeyUnlock::Nothing),
+    }
+}
+
+async fn start(
+    replica: &Embedded,
+    options: &RunOptions,
+    unlock: KeyUnlock,
+) -> Result<Node, EmbeddedError> {
+    let (mut dir, listed) = replica.prepare().await?;
+    configure(&mut dir, options)?;
+    if matches!(unlock, KeyUnlock::Credential(_)) {
+        dir.unlock_with(unlock);
+    }
+    Ok(Node::start_or(dir, IfRemoved::Report, listed).await?)
+}

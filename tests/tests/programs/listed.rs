@@ -1,0 +1,122 @@
+//! `kvd run` with a list of members. The founding itself is tested with embedded replicas.
+
+use std::{fs, process::Command, time::Duration};
+
+use holdfast_tests::harness::{Folder, Process, binaries, http, ports, program, wait};
+use rustix::process::Signal;
+
+/// The settings of three machines.
+struct Site {
+    folder: Folder,
+    addresses: [String; 3],
+    http: [String; 3],
+}
+
+impl Site {
+    fn new() -> Self {
+        let folder = Folder::new().unwrap();
+        for name in ["cluster", "recovery"] {
+            fs::write(folder.join(name), format!("{name} {SECRET}\n")).unwrap();
+        }
+        let free = || ports::free().map(|port| format!("127.0.0.1:{port}"));
+        let mut addresses = free();
+        addresses.sort();
+        Self {
+            folder,
+            addresses,
+            http: free(),
+        }
+    }
+
+    fn command(&self, node: usize) -> Command {
+        let mut command = Command::new(binaries::kvd());
+        command.current_dir(self.folder.path());
+        command.env("HOLDFAST_MEMBERS", self.addresses.join(", "));
+        command.env("HOLDFAST_CLUSTER_SECRET_FILE", "cluster");
+        command.env("HOLDFAST_RECOVERY_SECRET_FILE", "recovery");
+        command.args([
+            "run",
+            "--dir",
+            &format!("n{node}"),
+            "--http",
+            &self.http[node],
+        ]);
+        command
+    }
+
+    fn start(&self, node: usize) -> Process {
+        let mut command = self.command(node);
+        command.args(["--advertise", &self.addresses[node]]);
+        Process::spawn(&mut command, &self.folder.join(format!("n{node}.log"))).unwrap()
+    }
+
+    async fn until_answers(&self, node: usize, path: &str, status: u16) {
+        let answers = || async {
+            let answer = http::request(&self.http[node], "GET", path, "").await;
+            answer.ok().filter(|(found, _)| *found == status)
+        };
+        wait::until(path, TIMEOUT, answers).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn nodes_with_the_same_settings_wait_for_each_other_and_form_a_cluster() {
+    let site = Site::new();
+    let mut alone = site.start(0);
+    site.until_answers(0, "/healthz", 200).await;
+    site.until_answers(0, "/readyz", 503).await;
+    alone.signal(Signal::TERM);
+    assert!(alone.wait(TIMEOUT).unwrap().success());
+    assert!(!site.folder.join("n0/node.toml").exists());
+
+    let _nodes = [2, 0, 1].map(|node| site.start(node));
+    for node in 0..3 {
+        site.until_answers(node, "/readyz", 200).await;
+    }
+    let context = site.folder.join("n0/context/admin.toml");
+    program::kvctl(&context, &["secret", "generate", "shop/key"])
+        .await
+        .success();
+}
+
+#[tokio::test]
+async fn a_node_finds_its_own_entry_and_a_passphrase_protects_its_new_folder() {
+    let site = Site::new();
+    let mut command = site.command(0);
+    command.args(["--members", &site.addresses[0]]);
+    command.env("HOLDFAST_PASSPHRASE", "a long passphrase");
+    let mut node = Process::spawn(&mut command, &site.folder.join("n0.log")).unwrap();
+    site.until_answers(0, "/readyz", 200).await;
+    node.kill();
+
+    command.env_remove("HOLDFAST_PASSPHRASE");
+    program::run(&mut command.into())
+        .await
+        .fails(1, &["passphrase"]);
+}
+
+#[tokio::test]
+async fn unusable_settings_are_refused_before_anything_is_written() {
+    let site = Site::new();
+    fs::write(site.folder.join("short"), "short").unwrap();
+    for (option, value, words) in [
+        ("--members", "nobody.invalid:7101", "--advertise"),
+        ("--members", "127.0.0.1:1,127.0.0.1:2", "--advertise"),
+        ("--advertise", "127.0.0.1:1", "not among"),
+        ("--cluster-secret-file", SECRET, "--cluster-secret-file"),
+        ("--cluster-secret-file", "/dev/zero", "4096 bytes"),
+        ("--cluster-secret-file", "short", "at least 32"),
+        ("--recovery-secret-file", "cluster", "also the cluster's"),
+    ] {
+        let mut command = site.command(0);
+        command.env("HOLDFAST_MEMBERS", &site.addresses[0]);
+        command.args([option, value]);
+        let output = program::run(&mut command.into()).await;
+        assert!(!output.stderr.contains(SECRET));
+        output.fails(1, &[words]);
+        assert!(!site.folder.join("n0/node.toml").exists());
+    }
+}
+
+const SECRET: &str = "5f0c1e7a9b3d48e6a2c4f6081b3d5f79";
+const TIMEOUT: Duration = Duration::from_secs(60);
