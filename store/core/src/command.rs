@@ -322,6 +322,21 @@ impl Command {
     }
 }
 
+impl Body {
+    /// Whether the state, and not the size of the command, decides how many keys or versions it removes.
+    pub fn may_remove_many(&self) -> bool {
+        match self {
+            Self::Delete(it) => it.delete.range.as_single().is_none(),
+            Self::Transact(it) => it.deletes_a_range(),
+            Self::Compact(_)
+            | Self::SetRetention { .. }
+            | Self::LeaseRevoke(_)
+            | Self::LeaseExpire { .. } => true,
+            _ => false,
+        }
+    }
+}
+
 impl Expected {
     /// Converts from the wire format, where 0 means absent.
     pub fn from_number(number: u64) -> Self {

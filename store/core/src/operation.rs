@@ -159,6 +159,14 @@ impl Transaction {
             .sum()
     }
 
+    pub(crate) fn deletes_a_range(&self) -> bool {
+        self.steps().any(|step| match step {
+            Operation::Delete(delete) => delete.range.as_single().is_none(),
+            Operation::Transaction(inner) => inner.deletes_a_range(),
+            Operation::Range(_) | Operation::Put(_) => false,
+        })
+    }
+
     /// Nesting depth. 1: no nested transactions.
     pub fn depth(&self) -> usize {
         let inner = self.steps().map(|step| match step {

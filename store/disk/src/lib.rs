@@ -42,4 +42,6 @@ pub use log::{
 pub use loss_record::LossRecord;
 pub use restore::{Contents, Restored, check, restore};
 pub use snapshot::{IncomingSnapshot, SnapshotError, SnapshotFile};
-pub use store::{Recovered, Replay, ReplayedCommands, SnapshotJob, Store, StoreOptions};
+pub use store::{
+    CommandBatch, Recovered, Replay, ReplayedCommands, SnapshotJob, Store, StoreOptions,
+};

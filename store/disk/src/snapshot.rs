@@ -74,6 +74,9 @@ pub enum SnapshotError {
         "no snapshot can be written while the version history is being rebuilt; try again later"
     )]
     HistoryNotReady,
+    /// The node stops. No snapshot was created or replaced.
+    #[error("the snapshot was cancelled, because the node stops")]
+    Cancelled,
 }
 
 impl SnapshotError {

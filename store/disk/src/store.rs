@@ -3,6 +3,7 @@
 //! Readers share the state behind a lock that is held for one read or one batch of commands. Longer
 //! reads use a [`Store::view`], a clone in O(1).
 
+mod batch;
 mod open;
 mod rebuild;
 mod snapshot_job;
@@ -11,13 +12,16 @@ mod state_hashes;
 mod tests;
 mod watch_notifier;
 
-use std::{path::Path, sync::Arc};
+use std::{
+    path::Path,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
 
 use bytes::Bytes;
-use holdfast_core::{
-    Command, Context, Outcome, Reason, Refusal, Reply, State, StateHash, ValueLocation, VersionId,
-    apply,
-};
+use holdfast_core::{State, StateHash, ValueLocation, VersionId};
 use holdfast_proto::{Value, log::v1::SnapshotMeta};
 use parking_lot::{Mutex, RwLock};
 use prost::Message as _;
@@ -25,6 +29,7 @@ use tokio::sync::watch;
 
 pub(crate) use self::snapshot_job::snapshot_head;
 pub use self::{
+    batch::CommandBatch,
     rebuild::{Replay, ReplayedCommands},
     snapshot_job::SnapshotJob,
 };
@@ -102,9 +107,11 @@ struct Inner {
     /// Reads the log to rebuild the history. `None` until it is set, and after the store was closed.
     replay: Mutex<Option<Replay>>,
     options: StoreOptions,
+    cancels_snapshots: AtomicBool,
 }
 
 /// The state, and the last command applied to it.
+#[derive(Clone)]
 struct Applied {
     state: State,
     index: u64,
@@ -121,50 +128,6 @@ impl Store {
     /// Sets how to read the log. Needed to rebuild a damaged version history.
     pub fn replay_from(&self, replay: Replay) {
         *self.0.replay.lock() = Some(replay);
-    }
-
-    /// Applies committed commands in order, under one lock, and returns a reply for each. A command that
-    /// does not decode is refused, on every node alike. Watchers hear of the new revisions by
-    /// [`Store::notify_watchers`].
-    pub fn apply(&self, batch: impl Iterator<Item = (Context, Bytes)>) -> Vec<Reply> {
-        let mut replies = Vec::with_capacity(batch.size_hint().0);
-        let mut retired = Vec::new();
-        let mut forgotten = Vec::new();
-        let mut applied = self.0.state.write();
-        let held = held_bytes(&applied.state);
-        let mut batch = batch.peekable();
-        while let Some((context, bytes)) = batch.next() {
-            let reply = match Command::decode(bytes) {
-                Ok(command) => {
-                    let outcome: Outcome = apply(&mut applied.state, context, command);
-                    retired.extend(outcome.retired);
-                    forgotten.extend(outcome.pruned);
-                    outcome.reply
-                }
-                Err(error) => {
-                    tracing::error!(index = context.index, %error, "refused a committed command that does not decode");
-                    Reply::refused(
-                        applied.state.revision(),
-                        Refusal::new(
-                            Reason::Invalid,
-                            format!("the command cannot be read: {error}"),
-                        ),
-                    )
-                }
-            };
-            replies.push(reply);
-            applied.index = context.index;
-            if batch.peek().is_none() || StateHashes::is_milestone(context.index) {
-                let hash = applied.state.hash();
-                applied.hashes.insert(context.index, hash);
-            }
-        }
-        // Before the lock is released, so that readers find every value in the state or in the history.
-        self.0
-            .history
-            .insert(retired, held - held_bytes(&applied.state));
-        self.0.history.remove(forgotten);
-        replies
     }
 
     /// Waits until the version history can take the values that another batch replaces.
@@ -288,10 +251,20 @@ impl Store {
         Ok(loaded.meta)
     }
 
-    /// Closes the store cleanly, so that the next start can use the history as it is. Blocks.
-    pub fn close(&self) {
+    /// Makes every [`SnapshotJob`] fail soon, also those that have begun.
+    pub fn cancel_snapshots(&self) {
+        self.0.cancels_snapshots.store(true, Ordering::Relaxed);
+    }
+
+    /// Blocks until the version history is written no more.
+    pub fn stop_writer(&self) {
         self.0.history.stop();
         *self.0.replay.lock() = None;
+    }
+
+    /// Closes the store cleanly, so that the next start can use the history as it is. Blocks.
+    pub fn close(&self) {
+        self.stop_writer();
         let mut folder = self.0.folder.lock();
         match self.history_status() {
             HistoryStatus::Ready => {
@@ -302,12 +275,6 @@ impl Store {
             HistoryStatus::Failed { .. } => folder.distrust(),
         }
     }
-}
-
-/// The memory for current values, and for replaced ones that the version history has not taken over yet.
-fn held_bytes(state: &State) -> isize {
-    let usage = state.usage();
-    (usage.state_bytes - usage.history_bytes + usage.recent_bytes) as isize
 }
 
 impl std::fmt::Debug for Store {

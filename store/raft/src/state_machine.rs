@@ -1,14 +1,14 @@
 //! The state machine that consensus drives, backed by the store.
 //!
-//! Entries are applied in batches, each under one write lock of the store, and proposers are answered after
+//! Entries are applied in batches, and proposers are answered after
 //! their batch. Readers use the store directly.
 
 use std::{io, sync::Arc};
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
-use holdfast_core::Context;
-use holdfast_disk::{IncomingSnapshot, SnapshotFile, SnapshotJob, Store};
+use holdfast_core::{Context, Reply};
+use holdfast_disk::{CommandBatch, IncomingSnapshot, SnapshotFile, SnapshotJob, Store};
 use holdfast_proto::log::v1 as wire;
 use openraft::storage::RaftStateMachine;
 use prost::Message as _;
@@ -77,11 +77,12 @@ impl StateMachine {
     }
 
     /// Applies a batch and answers its proposers.
-    fn apply_batch(&mut self, batch: &mut Batch) -> Result<(), io::Error> {
+    async fn apply_batch(&mut self, batch: &mut Batch) -> Result<(), io::Error> {
         let Some(last) = batch.last.take() else {
             return Ok(());
         };
-        let mut replies = self.store.apply(batch.commands.drain(..)).into_iter();
+        let commands = CommandBatch::decode(batch.commands.drain(..));
+        let mut replies = apply_commands(&self.store, commands).await?.into_iter();
         self.last_applied = Some(last);
         for entry in batch.entries.drain(..) {
             let reply = if entry.is_command {
@@ -99,6 +100,16 @@ impl StateMachine {
             .advance(last, std::mem::take(&mut batch.bytes));
         Ok(())
     }
+}
+
+/// Long work must not delay the heartbeats, which this thread sends and answers.
+async fn apply_commands(store: &Store, commands: CommandBatch) -> Result<Vec<Reply>, io::Error> {
+    store.ready_to_apply().await;
+    if !commands.may_take_long() {
+        return Ok(store.apply_batch(commands));
+    }
+    let store = store.clone();
+    Ok(tokio::task::spawn_blocking(move || store.apply_batch(commands)).await?)
 }
 
 /// Notifies watchers of new revisions, after other ready tasks have run. This way a leader first tells its
@@ -179,13 +190,11 @@ impl RaftStateMachine<Types> for StateMachine {
                 responder,
             });
             if batch.entries.len() >= MAX_BATCH {
-                self.store.ready_to_apply().await;
-                self.apply_batch(&mut batch)?;
+                self.apply_batch(&mut batch).await?;
                 tokio::task::yield_now().await;
             }
         }
-        self.store.ready_to_apply().await;
-        self.apply_batch(&mut batch)
+        self.apply_batch(&mut batch).await
     }
 
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotBuilder> {
@@ -259,9 +268,9 @@ fn decode_meta(header: Bytes) -> Result<SnapshotMeta, io::Error> {
 mod tests {
     use std::time::Duration;
 
-    use holdfast_core::{Body, Command, Put, PutOperation};
+    use holdfast_core::{Body, Command, Delete, DeleteOperation, Put, PutOperation};
     use holdfast_disk::StoreOptions;
-    use holdfast_proto::Timestamp;
+    use holdfast_proto::{KeyRange, Timestamp};
 
     use super::*;
 
@@ -273,6 +282,43 @@ mod tests {
         let at = Timestamp::from_millis(index);
         let command = Command::internal("node/n1", Body::Put(put)).encode();
         store.apply([(Context { index, term: 1, at }, command)].into_iter());
+    }
+
+    #[test]
+    fn a_deletion_of_a_range_leaves_the_thread_free() {
+        let dir = tempfile::tempdir().unwrap();
+        let (store, _) = Store::open(dir.path(), StoreOptions::default()).unwrap();
+        put(&store, 1);
+        let delete = Delete {
+            delete: DeleteOperation {
+                range: KeyRange::prefix("k"),
+                previous: false,
+            },
+            expected: None,
+        };
+        let command = Command::internal("node/n1", Body::Delete(delete)).encode();
+        let context = Context {
+            index: 2,
+            term: 1,
+            at: Timestamp::from_millis(2),
+        };
+        let commands = CommandBatch::decode([(context, command)].into_iter());
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        runtime
+            .max_blocking_threads(1)
+            .build()
+            .unwrap()
+            .block_on(async {
+                // The deletion lasts until the only other thread is released.
+                let (release, released) = std::sync::mpsc::channel::<()>();
+                tokio::task::spawn_blocking(move || released.recv());
+                let mut applying = std::pin::pin!(apply_commands(&store, commands));
+                assert!(futures::poll!(&mut applying).is_pending());
+                assert_eq!(store.applied(), 1);
+                drop(release);
+                assert_eq!(applying.await.unwrap().len(), 1);
+            });
+        assert!(store.read(|state| state.get(b"key").is_none()));
     }
 
     async fn wait_for(watcher: &mut watch::Receiver<u64>, newest: u64) {

@@ -51,6 +51,13 @@ impl Condition {
         marker::write_line(dir, FILE, &line)
     }
 
+    fn remove(dir: &Path) -> std::io::Result<()> {
+        if fs::exists(dir.join(FILE))? {
+            fs::remove_file(dir.join(FILE))?;
+        }
+        holdfast_os::sync_folder(dir)
+    }
+
     /// Ok if the history can be used as it is; else why not.
     pub(crate) fn check(&self, boot: &str, snapshot_index: u64) -> Result<(), &'static str> {
         if self.covered < snapshot_index {
@@ -112,7 +119,21 @@ impl HistoryFolder {
             covered: self.covered,
             generation: self.generation,
         };
-        condition.write(&self.dir)
+        // On a full disk. Without a condition, the next start rebuilds the history.
+        condition.write(&self.dir).or_else(|error| {
+            tracing::warn!(%error, "the condition of the version history was not recorded; the next start rebuilds it");
+            Condition::remove(&self.dir)
+        })
+    }
+
+    /// Deletes the rows of all other engines, as far as possible.
+    pub(crate) fn remove_other_rows(&self) {
+        let entries = fs::read_dir(&self.dir).into_iter().flatten().flatten();
+        for path in entries.map(|entry| entry.path()) {
+            if path.is_dir() && path != self.rows() {
+                drop(fs::remove_dir_all(path));
+            }
+        }
     }
 }
 

@@ -8,6 +8,7 @@
 //! * Values are at most 7 KiB long, so that a leaf of 16 rows stays below 128 KiB. Larger leaves become
 //!   files of their own: they leak disk space, and if one cannot be written, sled never returns from its
 //!   next flush and blocks every database of the process.
+//! * Batches are small, since sled frees no memory during one.
 //! * Blocks get an empty row before their contents, see `reserve_blocks`.
 //! * Unfinished sled snapshots are deleted before the database is opened.
 //! * There is a single tree, and its asynchronous flush is never used.
@@ -44,6 +45,10 @@ const PART_BYTES: usize = 7 * 1024;
 const CACHE_BYTES: u64 = 4 * 1024 * 1024;
 /// How many recently read blocks are cached. A snapshot reads rows in the order of the blocks.
 const CACHED_BLOCKS: usize = 4;
+/// How many blocks one batch drops. A block has up to 1 MiB.
+const DROPPED_BLOCKS: usize = 4;
+/// How many sparse blocks one batch merges.
+const COMPACTED_BLOCKS: usize = 32;
 /// How many blocks are reserved at a time.
 const RESERVED_BLOCKS: u64 = 256;
 
@@ -164,16 +169,22 @@ impl SledHistory {
             let mut cache = self.shared.cache.lock();
             cache.retain(|(number, _)| !blocks.contains(number));
         }
-        guarded(|| {
-            let mut batch = sled::Batch::default();
-            for number in blocks {
-                batch.remove(&list_key(*number));
-                for key in self.shared.tree.range(parts(*number)).keys() {
-                    batch.remove(key?);
-                }
+        for blocks in blocks.chunks(DROPPED_BLOCKS) {
+            guarded(|| self.remove_keys(blocks))?;
+        }
+        Ok(())
+    }
+
+    /// In one batch, so that no parts stay without their list.
+    fn remove_keys(&self, blocks: &[u64]) -> sled::Result<()> {
+        let mut batch = sled::Batch::default();
+        for number in blocks {
+            batch.remove(&list_key(*number));
+            for key in self.shared.tree.range(parts(*number)).keys() {
+                batch.remove(key?);
             }
-            self.shared.tree.apply_batch(batch)
-        })
+        }
+        self.shared.tree.apply_batch(batch)
     }
 
     /// Removes forgotten versions from the lists on disk.
@@ -299,7 +310,9 @@ impl HistoryEngine for SledHistory {
     fn remove(&mut self, ids: &[VersionId]) -> Result<(), EngineError> {
         let prints = ids.iter().map(Fingerprint::of);
         let blocks = self.shared.index.write().forget(prints);
-        self.compact(&blocks.sparse)?;
+        for sparse in blocks.sparse.chunks(COMPACTED_BLOCKS) {
+            self.compact(sparse)?;
+        }
         self.drop_blocks(&blocks.empty)?;
         self.drop_blocks(&blocks.sparse)
     }

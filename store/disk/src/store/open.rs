@@ -72,6 +72,7 @@ pub(super) fn open(dir: &Path, options: StoreOptions) -> Result<(Store, Recovere
         folder: Arc::clone(&rebuilder.folder),
         replay: Mutex::new(None),
         options,
+        cancels_snapshots: false.into(),
     }));
     // Set here only.
     rebuilder.store.get_or_init(|| Arc::downgrade(&store.0));
@@ -143,6 +144,7 @@ fn open_history(
         covered: index,
         replaced: 0,
     };
+    folder.remove_other_rows();
     let trusted = match &condition {
         None if snapshot.is_none() && !folder.rows().exists() => Ok(()),
         None => Err("its condition is unknown"),
@@ -193,20 +195,15 @@ fn open_engine(options: &StoreOptions, rows: &Path) -> Result<Box<dyn HistoryEng
         .unwrap_or_else(|_| Err(EngineError("opening it panicked".to_owned())))
 }
 
-/// An empty engine in a new folder. The previous folder is kept as `aside` until the next time.
+/// An empty engine in a new folder, in place of the previous one.
 pub(super) fn renew_engine(
     folder: &mut HistoryFolder,
     options: &StoreOptions,
 ) -> Result<Box<dyn HistoryEngine>, EngineError> {
-    let old = folder.rows();
     folder.generation += 1;
-    let rows = folder.rows();
-    let aside = folder.dir.join("aside");
-    // Best effort: a folder that cannot be moved or removed does no harm.
-    drop(fs::remove_dir_all(&aside));
-    drop(fs::rename(&old, &aside));
-    drop(fs::remove_dir_all(&rows));
-    open_engine(options, &rows)
+    folder.remove_other_rows();
+    drop(fs::remove_dir_all(folder.rows()));
+    open_engine(options, &folder.rows())
 }
 
 fn renew_or_use_memory(

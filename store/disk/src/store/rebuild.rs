@@ -59,7 +59,8 @@ impl Rebuilder {
 /// All history rows of the commands applied so far. The queue must already keep the rows of later ones.
 fn rows(store: &Inner) -> Result<Rebuild, EngineError> {
     let (applied, hash) = {
-        let applied = store.state.read();
+        // Waits for a batch that has begun, whose rows the queue may have dropped.
+        let applied = store.state.upgradable_read();
         (applied.index, applied.state.hash())
     };
     let snapshot = store.newest.read().clone();

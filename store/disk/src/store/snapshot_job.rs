@@ -3,6 +3,7 @@
 use std::{
     io::{self, Write},
     path::Path,
+    sync::atomic::Ordering,
 };
 
 use bytes::Bytes;
@@ -78,6 +79,7 @@ impl SnapshotJob {
         self.write_rows(to).map_err(|error| match error {
             WriteError::Io(error) => SnapshotError::io(path, "written", error),
             WriteError::History(error) => SnapshotError::damaged(path, error.to_string()),
+            WriteError::Cancelled => SnapshotError::Cancelled,
         })
     }
 
@@ -85,9 +87,11 @@ impl SnapshotJob {
         let head = snapshot_head(self.index, &self.meta);
         let mut writer = SnapshotWriter::begin(to, &head)?;
         for row in self.state.rows() {
+            self.check_not_cancelled()?;
             writer.row(&row)?;
         }
         for OlderValue { id, digest, entry } in self.state.older_values() {
+            self.check_not_cancelled()?;
             let row = match entry {
                 Some(entry) => {
                     // A node that starts from this snapshot does not have the value in memory, so it
@@ -113,6 +117,13 @@ impl SnapshotJob {
         writer.finish()?;
         Ok(())
     }
+
+    fn check_not_cancelled(&self) -> Result<(), WriteError> {
+        if self.store.0.cancels_snapshots.load(Ordering::Relaxed) {
+            return Err(WriteError::Cancelled);
+        }
+        Ok(())
+    }
 }
 
 /// The first block of a snapshot: the index of its last command, and the description by consensus.
@@ -126,6 +137,7 @@ pub(crate) fn snapshot_head(index: u64, meta: &Bytes) -> Bytes {
 enum WriteError {
     Io(io::Error),
     History(HistoryError),
+    Cancelled,
 }
 
 impl From<io::Error> for WriteError {

@@ -14,7 +14,7 @@ const MILESTONE: u64 = 256;
 /// How many hashes of milestones are kept.
 const MILESTONES: usize = 64;
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct StateHashes {
     newest: VecDeque<(u64, StateHash)>,
     milestones: VecDeque<(u64, StateHash)>,

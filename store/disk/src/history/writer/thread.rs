@@ -142,23 +142,27 @@ impl WriterThread {
     /// Inserts the rows of a rebuild that the engine does not hold, and handles jobs in between.
     fn rebuild(&mut self, Rebuild { rows, expected }: Rebuild) -> bool {
         let mut done: u64 = 0;
-        let mut batch = Vec::new();
+        let (mut batch, mut bytes) = (Vec::new(), 0);
         for row in rows {
             match row {
                 Ok(row) if self.removed.contains(&row.id) => {}
-                Ok(row) => batch.push(Arc::new(row)),
+                Ok(row) => {
+                    bytes += size(&row);
+                    batch.push(Arc::new(row));
+                }
                 Err(error) => {
                     self.shared.fail(&error.to_string());
                     return true;
                 }
             }
             done += 1;
-            if batch.len() == BATCH_ROWS {
+            if is_full(&batch, bytes) {
                 if let Err(error) = self.engine.insert(&batch) {
                     self.shared.fail(&error.0);
                     return true;
                 }
                 batch.clear();
+                bytes = 0;
                 let percent = (done * 100 / expected.max(1)).min(99) as u8;
                 self.shared.progress(HistoryStatus::Rebuilding { percent });
                 self.write();
@@ -244,12 +248,15 @@ impl WriterThread {
 
 fn next_batch(rows: &mut impl Iterator<Item = Arc<HistoryRow>>) -> Option<Vec<Arc<HistoryRow>>> {
     let (mut batch, mut bytes) = (Vec::new(), 0);
-    while batch.len() < BATCH_ROWS
-        && bytes < BATCH_BYTES
+    while !is_full(&batch, bytes)
         && let Some(row) = rows.next()
     {
         bytes += size(&row);
         batch.push(row);
     }
     (!batch.is_empty()).then_some(batch)
+}
+
+fn is_full(batch: &[Arc<HistoryRow>], bytes: usize) -> bool {
+    batch.len() >= BATCH_ROWS || bytes >= BATCH_BYTES
 }
