@@ -34,7 +34,7 @@ use crate::{
     progress::Progress,
     record::vote_to_wire,
     status::Leadership,
-    types::{LinearizableReadError, Membership, Raft, ReadError, Vote, index_of},
+    types::{LinearizableReadError, Membership, Raft, ReadError, Vote, index_of, node_of},
 };
 
 /// The index that readers must wait for. The error names the leader if it is known.
@@ -110,11 +110,11 @@ impl Barrier {
         // Takes into account that a new leader must first commit an entry of its own term.
         let without_quorum = LinearizerOption::new(None, false).with_wait_timeout(Duration::ZERO);
         let linearizer = self.raft.get_read_linearizer(without_quorum).await.ok()?;
-        // Checked afterwards: if both votes are still equal, no other leader was elected before the index was read.
+        // Checked afterwards: if both votes are still for this node, no other leader was elected before the index was read.
         let both = [self.id.0, follower.0];
         let agreed = self.raft.with_raft_state(move |state| {
             let voters = state.membership_state.effective().membership();
-            *state.vote_ref() == vote && is_quorum(voters, &both)
+            elects(both[0], state.vote_ref(), &vote) && is_quorum(voters, &both)
         });
         let agreed = agreed.await.ok()?;
         agreed.then(|| linearizer.read_log_id().index())
@@ -176,6 +176,11 @@ impl Barrier {
             }
         }
     }
+}
+
+/// Whether two votes are the same, and for this node. A deposed leader may share a vote for its successor.
+fn elects(node: u64, own: &Vote, other: &Vote) -> bool {
+    own == other && node_of(own) == node
 }
 
 /// Whether these nodes are a majority of every set of voters that must agree.
@@ -358,6 +363,14 @@ mod tests {
         assert_eq!(readers.len(), 4);
         readers.clear();
         assert!(!next_readers(&mut received, &mut readers).await);
+    }
+
+    #[test]
+    fn a_shared_vote_confirms_only_the_node_that_it_names() {
+        let (first, second) = (Vote::new_committed(1, 1), Vote::new_committed(2, 3));
+        assert!(elects(1, &first, &first));
+        assert!(!elects(1, &first, &second));
+        assert!(!elects(1, &second, &second));
     }
 
     #[test]
