@@ -7,12 +7,17 @@
 use std::{sync::Arc, time::Duration};
 
 use holdfast_disk::{Log, Store};
-use openraft::async_runtime::watch::WatchReceiver as _;
-use tokio::time::{Instant, sleep};
+use openraft::{ReadPolicy, async_runtime::watch::WatchReceiver as _};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
-    barrier::is_quorum, disk_space::shortage, membership::successor, peer::log_check::LogCheck,
-    server_state::ServerWatch, status::ReplicaStatus, types::Raft,
+    barrier::is_quorum,
+    disk_space::shortage,
+    membership::successor,
+    peer::log_check::LogCheck,
+    server_state::ServerWatch,
+    status::ReplicaStatus,
+    types::{Fatal, Raft, ReadError},
 };
 
 /// A node does not lead or vote while a write to its log has lasted this long.
@@ -39,14 +44,33 @@ impl Heartbeats {
                     return;
                 }
             }
-            if !has_resigned && self.raft.trigger().heartbeat().await.is_err() {
-                return;
-            }
             let metrics = self.raft.metrics();
             self.log_check.loss.observe(&metrics.borrow_watched());
             full_since = shortage(&self.log).map(|_| full_since.unwrap_or_else(Instant::now));
             has_resigned = has_resigned || self.resign(full_since).await;
-            sleep(self.interval).await;
+            let pause = sleep(self.interval);
+            if !has_resigned && let Ok(Err(_)) = timeout(self.interval, self.beat()).await {
+                return;
+            }
+            pause.await;
+        }
+    }
+
+    /// Consensus logs each request for a heartbeat at the level `info`. A confirmation of the leadership sends the same
+    /// messages without that, unless this node is a quorum by itself.
+    async fn beat(&self) -> Result<(), Fatal> {
+        let has_only_learners = {
+            let metrics = self.raft.server_metrics();
+            let metrics = metrics.borrow_watched();
+            let members = metrics.membership_config.membership();
+            is_quorum(members, &[metrics.id]) && members.nodes().count() > 1
+        };
+        if has_only_learners {
+            return self.raft.trigger().heartbeat().await;
+        }
+        match self.raft.get_read_linearizer(ReadPolicy::ReadIndex).await {
+            Err(ReadError::Fatal(fatal)) => Err(fatal),
+            _ => Ok(()),
         }
     }
 
