@@ -61,6 +61,31 @@ impl Scene {
         self.cluster.run(node)
     }
 
+    /// Kills a follower, and writes until it can only catch up by a snapshot. Needs a small `archive_after_bytes`.
+    pub async fn kill_and_cut_log(&mut self, follower: usize) -> anyhow::Result<()> {
+        // A second round would overwrite the ballast, and the history would exceed its limit.
+        self.is_repeatable = false;
+        let cluster = self.client.cluster();
+        let was = cluster.status_local(self.cluster.address(follower)).await?;
+        self.fault(format!("node {follower} is away while the log is cut"));
+        self.cluster.kill(follower);
+        let leader = self.leader().await?;
+        let (mut first, mut number) = (0, 0);
+        while first <= was.log_last {
+            // Large values trigger snapshots soon. New keys, so that no history is dropped.
+            for _ in 0..8 {
+                number += 1;
+                let key = format!("ballast/{number}");
+                self.client.put(key, "x".repeat(512 << 10)).await?;
+            }
+            first = cluster
+                .status_local(self.cluster.address(leader))
+                .await?
+                .log_first;
+        }
+        Ok(())
+    }
+
     /// As [`Scene::kill_and_run`], with SIGSTOP and SIGCONT.
     pub async fn freeze_and_thaw(&mut self, node: usize, writes: usize) -> anyhow::Result<()> {
         self.fault(format!("SIGSTOP of node {node}"));

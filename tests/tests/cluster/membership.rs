@@ -82,36 +82,8 @@ async fn a_node_behind_the_truncated_log_gets_a_snapshot() {
         ..ClusterOptions::default()
     };
     scenario::run(options, LoadOptions::default(), async |scene| {
-        // A second round would overwrite the ballast, and the history would exceed its limit.
-        scene.is_repeatable = false;
         let follower = scene.cluster.follower(&scene.client).await?;
-        let was = scene
-            .client
-            .cluster()
-            .status_local(scene.cluster.address(follower))
-            .await?;
-        scene.fault(format!("node {follower} is away while the log is cut"));
-        scene.cluster.kill(follower);
-        let leader = scene.cluster.leader(&scene.client).await?;
-        let (mut first, mut number) = (0, 0);
-        while first <= was.log_last {
-            // Large values trigger snapshots soon. New keys, so that no history is dropped.
-            for _ in 0..8 {
-                number += 1;
-                let key = format!("ballast/{number}");
-                scene
-                    .client
-                    .put(key.as_str(), "x".repeat(512 << 10))
-                    .await?;
-            }
-            let address = scene.cluster.address(leader);
-            first = scene
-                .client
-                .cluster()
-                .status_local(address)
-                .await?
-                .log_first;
-        }
+        scene.kill_and_cut_log(follower).await?;
         scene.cluster.run(follower)?;
         scene.cluster.wait_until_caught_up(&scene.client).await
     })

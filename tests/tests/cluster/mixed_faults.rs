@@ -61,6 +61,42 @@ async fn slow_hanging_paused_and_reverted_nodes_break_no_guarantee() {
     .await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: sends two large snapshots"]
+async fn faults_during_snapshots_and_changes_of_members_break_no_guarantee() {
+    let options = ClusterOptions {
+        slow_syncs: true,
+        settings: vec![("archive_after_bytes", (64 << 10).to_string())],
+        ..ClusterOptions::proxied()
+    };
+    scenario::run(options, LoadOptions::default(), async |scene| {
+        let behind = scene.follower().await?;
+        scene.kill_and_cut_log(behind).await?;
+        // So that the snapshots are still on their way during the incidents.
+        let slow = Link::megabits_per_second(scene.random.random_range(40..=100));
+        scene.cluster.fabric().set_between(behind, 0..3, slow);
+        scene.fault("it returns, and a fourth node joins");
+        scene.cluster.run(behind)?;
+        let fourth = scene.cluster.start_joining().await?;
+        let pause = Incident::PauseMs(scene.random.random_range(100..=1_500));
+        let mut incidents = [pause, Incident::HangingDisk, Incident::Kill];
+        incidents.shuffle(&mut scene.random);
+        for incident in incidents {
+            inject(scene, incident).await?;
+            scene.load.progress(WRITES).await?;
+            scene.fault("healed");
+            scene.cluster.repair()?;
+        }
+        scene.cluster.wait_until_caught_up(&scene.client).await?;
+        scene.fault("the fourth node is removed");
+        let id = scene.cluster.id(&scene.client, fourth).await?;
+        scene.client.cluster().remove(id).await?;
+        scene.cluster.forget_last_node();
+        until_repaired(scene).await
+    })
+    .await;
+}
+
 fn impose(scene: &mut Scene, condition: Condition) -> anyhow::Result<()> {
     let node = scene.random.random_range(0..3);
     scene.fault(format!("{condition:?} at node {node}"));
