@@ -5,5 +5,5 @@
 pub(crate) mod access;
 pub(crate) mod kv;
 pub(crate) mod peer;
-mod range;
+pub(crate) mod range;
 pub(crate) mod secrets;

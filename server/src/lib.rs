@@ -1,31 +1,56 @@
-//! A Holdfast node: consensus, storage and identity behind a gRPC API.
+//! A replicated store for settings, secrets and certificates, inside your program.
 //!
-//! A [`node::Node`] is one replica of the store. It serves clients and other nodes on one port, and runs the
-//! background tasks of its cluster. The program `kvd` runs one node; a program with an embedded store links this
-//! crate and starts with [`Embedded`].
+//! Each instance of your program runs one replica. All get the same secret and the same list of addresses:
 //!
-//! This crate puts a node together from three parts:
+//! ```rust,no_run
+//! use holdfast_server::{Embedded, client::Recipe, client::Secret};
+//! use std::env::var;
 //!
-//! | part | contains |
-//! |---|---|
-//! | the crate `holdfast-kernel` | what every node does, and the invariants of a node. It knows no feature. [`dir`], [`identity`] and [`status`] come from there |
-//! | the crate `holdfast-etcd` | the etcd v3 API, as a translation for the kernel |
-//! | `features` | one folder for each of certificates, changes, backup, recovery, lost keys, alerts, fleet, escrow, services, apps, conditions, transit and syslog, and one list of them |
+//! #[derive(serde::Deserialize)]
+//! pub struct Settings {
+//!     pub timeout: u64,
+//!     pub password: Secret<String>,
+//!     pub card: String,
+//! }
 //!
-//! Each of its modules uses only those below it:
+//! #[tokio::main]
+//! async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//!     tracing_subscriber::fmt::init();
+//!     let replica = Embedded::new("store")
+//!         .listen(var("ADDRESS")?)
+//!         .cluster(var("CLUSTER_SECRET")?, var("ADDRESSES")?.split(','))
+//!         .recovery_secret(var("RECOVERY_SECRET")?);
+//!     let node = replica.start().await?;
+//!     let client = node.client();
 //!
-//! | module | contains |
-//! |---|---|
-//! | `cli` | the commands of `kvd`; its modules are re-exported here |
-//! | [`embedded`] | a replica in a program of its own |
-//! | `http` | metrics, health and readiness over HTTP |
-//! | [`node`] | starts and stops a node |
-//! | `api` | the gRPC services that have methods of both the kernel and a feature |
-//! | `features` | see above. Some use others: recovery reads backups, and backups look for encryption keys |
-//! | `setup` | creates the folder of a first or a further node: [`init`], [`join`], [`operator`] |
+//!     client.put_if_absent("app/timeout", 30).await?;
+//!     let (secrets, recipe) = (client.secrets(), Recipe::default());
+//!     secrets.generate_if_absent("app/password", &recipe).await?;
+//!     client.transit().create_if_absent(&"data".parse()?).await?;
+//!     let key = client.transit().key("data".parse()?, "pay").open().await?;
+//!     let encrypted = key.encrypt(b"4711", b"").await?;
+//!     client.put_if_absent("app/card", encrypted).await?;
 //!
-//! The SDK is used by `cli`, for the client of an embedded replica, and to write the files of clients (contexts and their
-//! list of members). `api` and `features` take only the records of alerts from it.
+//!     let config = client.config::<Settings>("app/").reveal("start");
+//!     let settings = config.open().await?.load_full();
+//!     let card = key.decrypt(&settings.card, b"").await?;
+//!     println!("{} s, {}", settings.timeout, card.expose().escape_ascii());
+//!     Err(node.wait().await.into())
+//! }
+//! ```
+//!
+//! [`Embedded`] starts a [`Node`], and repairs one that has lost its folder. [`Node::client`] is the whole SDK, which is also the
+//! module [`client`]. The other modules do what the commands of `kvd` do, such as [`init`], [`join`], [`backup`] and [`restore`].
+//!
+//! # Features
+//!
+//! * `programs` (default): the command line of `kvd`. To embed a replica, use `default-features = false`.
+//! * `alerts`: alerts by webhook and e-mail
+//! * `blocking`, `dns`, `envelopes`, `figment`, `formats`, `hsm`, `identities`, `keystore`, `schemas`: those of the SDK. Data that is
+//!   encrypted with certificates needs `envelopes`.
+
+// Each module uses only those after it: `cli`, `embedded`, `http`, `node`, `api`, `features`, `setup`. What every node does is in
+// the crate `holdfast-kernel`; docs/internals/architecture.md describes the rest.
 
 pub mod embedded;
 #[cfg(feature = "programs")]
@@ -41,7 +66,7 @@ mod setup;
 
 #[cfg(feature = "programs")]
 pub use cli::{command, demo, dev, run, telemetry};
-pub use embedded::Embedded;
+pub use embedded::{Embedded, EmbeddedError};
 pub use features::{
     backup,
     recovery::{recover, restore},
@@ -56,6 +81,7 @@ pub use holdfast_kernel::{
 };
 pub use holdfast_proto::NodeName;
 pub use holdfast_seal::Protector;
+pub use node::Node;
 pub use setup::{init, join, operator};
 
 /// Metadata of requests and responses.

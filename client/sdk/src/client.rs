@@ -31,6 +31,7 @@ use crate::{
     config::key_marks::AllMarks,
     context::srv_name,
     transport::{
+        carrier::{Carrier, InProcess},
         connect::Dialer,
         credentials::Credentials,
         node::{Needs, Node, Nodes, Route},
@@ -80,8 +81,8 @@ pub(crate) struct Inner {
     cache_key: Option<SymmetricKey>,
     /// The agent's socket, for a client that connects through one.
     agent: Option<PathBuf>,
-    /// The name of the replica in this process, for its client.
-    replica: OnceLock<String>,
+    /// The replica in this process, for its client.
+    replica: OnceLock<Replica>,
     refreshing: AtomicBool,
     /// When the nodes were last told that this client renews leases.
     announced_at: Mutex<Option<Instant>>,
@@ -91,6 +92,12 @@ pub(crate) struct Inner {
     outage: Mutex<Option<Outage>>,
     /// Reload and renew the certificate, and resolve `srv:` endpoints until the client is dropped.
     tasks: OnceLock<JoinSet<()>>,
+}
+
+struct Replica {
+    /// Several may run on one host.
+    name: String,
+    node: Arc<dyn InProcess>,
 }
 
 impl Client {
@@ -173,21 +180,19 @@ impl Client {
 
     /// The client of an embedded replica, which provides the key for caches.
     #[doc(hidden)]
-    pub fn of_replica(channel: Channel, cluster: &str, cache_key: Option<SymmetricKey>) -> Self {
-        let nodes = Nodes::from_channels(vec![channel]).expect("one channel is enough");
-        Self::new(
-            nodes,
-            ClientOptions::default(),
-            cluster.to_owned(),
-            cache_key,
-        )
-    }
-
-    /// Names the embedded replica of this client, since several may run on one host.
-    #[doc(hidden)]
-    pub fn named_after(self, replica: &str) -> Self {
-        self.inner.replica.get_or_init(|| replica.to_owned());
-        self
+    pub fn of_replica(
+        node: Arc<dyn InProcess>,
+        name: &str,
+        cluster: &str,
+        cache_key: Option<SymmetricKey>,
+    ) -> Self {
+        let carrier = Carrier::InProcess(Arc::clone(&node));
+        let nodes = Nodes::from_channels(vec![carrier]).expect("one channel is enough");
+        let options = ClientOptions::default();
+        let client = Self::new(nodes, options, cluster.to_owned(), cache_key);
+        let name = name.to_owned();
+        client.inner.replica.get_or_init(|| Replica { name, node });
+        client
     }
 
     /// Lets the embedded replica of this client say when it knows that there is no quorum.
@@ -198,7 +203,11 @@ impl Client {
     }
 
     pub(crate) fn replica_name(&self) -> Option<&str> {
-        self.inner.replica.get().map(String::as_str)
+        Some(&self.inner.replica.get()?.name)
+    }
+
+    pub(crate) fn in_process(&self) -> Option<&dyn InProcess> {
+        Some(&*self.inner.replica.get()?.node)
     }
 
     /// Creates a client from existing channels, one for each node.
@@ -208,7 +217,7 @@ impl Client {
         options: ClientOptions,
     ) -> Result<Self, ConnectError> {
         Ok(Self::new(
-            Nodes::from_channels(channels)?,
+            Nodes::from_channels(channels.into_iter().map(Carrier::from).collect())?,
             options,
             cluster.into(),
             None,

@@ -142,7 +142,7 @@ pub mod forward {
 }
 
 #[doc(hidden)]
-pub use transport::{circuit::jittered, member_file::MemberFile};
+pub use transport::{carrier::InProcess, circuit::jittered, member_file::MemberFile};
 
 /// The previous path of [`coalescing_writer`].
 #[doc(hidden)]

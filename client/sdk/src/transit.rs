@@ -17,6 +17,7 @@ mod report;
 
 use std::collections::BTreeSet;
 
+use futures::future::BoxFuture;
 pub use holdfast_model::transit::{KeyVersions, TransitName};
 use holdfast_model::{cluster_version, key_life::LastLoss, transit};
 use holdfast_proto::v1;
@@ -60,48 +61,50 @@ impl TransitClient {
         self.create_as(name, true, note).await
     }
 
-    async fn create_as(
-        &self,
-        name: &TransitName,
+    fn create_as<'a>(
+        &'a self,
+        name: &'a TransitName,
         is_derived: bool,
-        note: &str,
-    ) -> Result<(), TransitError> {
-        let key = self.read(name, Consistency::Linearizable).await?;
-        if key.exists() {
-            return Err(TransitError::Exists(name.clone()));
-        }
-        let needed = if is_derived {
-            cluster_version::DERIVED_KEYS
-        } else {
-            cluster_version::TRANSIT
-        };
-        if self.0.cluster().info().await?.version < needed {
-            return Err(TransitError::NotPossible(
-                "older nodes could lose a key; update every node first".to_owned(),
-            ));
-        }
-        let version = key.first_version_after(self.last_loss(name).await?);
-        let active = name.active_key();
-        let first = name.version_key(version);
-        let mut transaction = Transaction::new()
-            .when(Condition::absent(&first))
-            .when(Condition::absent(&active));
-        if is_derived || version > 1 {
-            transaction = transaction.then(Operation::put(
-                &active,
-                transit::active_value(version, is_derived),
-            ));
-        }
-        let secrets = vec![(first, new_secret())];
-        let created = self
-            .0
-            .secrets()
-            .transact(transaction, secrets, note.to_owned())
-            .await?;
-        created
-            .succeeded
-            .then_some(())
-            .ok_or_else(|| TransitError::Exists(name.clone()))
+        note: &'a str,
+    ) -> BoxFuture<'a, Result<(), TransitError>> {
+        Box::pin(async move {
+            let key = self.read(name, Consistency::Linearizable).await?;
+            if key.exists() {
+                return Err(TransitError::Exists(name.clone()));
+            }
+            let needed = if is_derived {
+                cluster_version::DERIVED_KEYS
+            } else {
+                cluster_version::TRANSIT
+            };
+            if self.0.cluster().info().await?.version < needed {
+                return Err(TransitError::NotPossible(
+                    "older nodes could lose a key; update every node first".to_owned(),
+                ));
+            }
+            let version = key.first_version_after(self.last_loss(name).await?);
+            let active = name.active_key();
+            let first = name.version_key(version);
+            let mut transaction = Transaction::new()
+                .when(Condition::absent(&first))
+                .when(Condition::absent(&active));
+            if is_derived || version > 1 {
+                transaction = transaction.then(Operation::put(
+                    &active,
+                    transit::active_value(version, is_derived),
+                ));
+            }
+            let secrets = vec![(first, new_secret())];
+            let created = self
+                .0
+                .secrets()
+                .transact(transaction, secrets, note.to_owned())
+                .await?;
+            created
+                .succeeded
+                .then_some(())
+                .ok_or_else(|| TransitError::Exists(name.clone()))
+        })
     }
 
     /// Adds a version, and returns its number. The cluster activates it when all [holders](Self::holders) have it.

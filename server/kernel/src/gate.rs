@@ -110,6 +110,29 @@ impl<P: Protocol> Gate<P> {
             counts,
         }))
     }
+
+    /// Serves a request from this process that needs no waiting and no record in the audit log. `None`: the gate or `serve`
+    /// has declined, and the request has to go the usual way, which also records a refusal.
+    pub fn serve_at_once<T>(
+        &self,
+        path: &str,
+        caller: &Caller,
+        serve: impl FnOnce() -> Option<T>,
+    ) -> Option<T> {
+        let (gate, headers) = (&self.0, HeaderMap::new());
+        let call = Call::new::<P>(path, caller.clone());
+        let is_refused = gate.refusal(&call, path, &headers).is_some();
+        if is_refused || !gate.allows_now(&call, &headers) || call.method.class.is_recorded_first()
+        {
+            return None;
+        }
+        let begun = Instant::now();
+        let response = serve()?;
+        gate.context.observed.traffic.count(call.method.traffic);
+        gate.counts.add(&call, Code::Ok);
+        gate.counts.add_time(&call, begun.elapsed());
+        Some(response)
+    }
 }
 
 impl<P> Clone for Gate<P> {
@@ -151,27 +174,21 @@ where
     }
 
     fn call(&mut self, request: Request) -> Self::Future {
-        let (call, gate) = (Call::of::<P>(&request), &self.gate);
-        if let Some(refusal) = gate.refusal(&call, &request) {
+        let (path, gate) = (request.uri().path(), &self.gate);
+        let call = Call::new::<P>(path, Caller::among(request.extensions()));
+        if let Some(refusal) = gate.refusal(&call, path, request.headers()) {
             let gate = Arc::clone(gate);
             return Box::pin(async move { Ok(gate.refuse(&call, request, refusal).await) });
         }
-        let required = call.method.required;
-        let is_allowed = !required.is_of_the_policy()
-            || call
-                .caller
-                .permit_now(&gate.context)
-                .meets(required)
-                .is_ok();
-        if is_allowed && !gate.protocol.must_wait(request.headers()) {
+        if gate.allows_now(&call, request.headers()) {
             return self.serve(call, request);
         }
         let mut this = self.take_ready();
         Box::pin(async move {
             let gate = Arc::clone(&this.gate);
-            let confirmed = gate
-                .protocol
-                .confirm(&call.caller, required, request.headers());
+            let confirmed =
+                gate.protocol
+                    .confirm(&call.caller, call.method.required, request.headers());
             match confirmed.await {
                 Ok(()) => this.serve(call, request).await,
                 Err(refusal) => Ok(gate.refuse(&call, request, refusal).await),
@@ -259,13 +276,24 @@ where
 
 impl<P: Protocol> Shared<P> {
     /// Why a request is refused regardless of the caller's rights, if it is.
-    fn refusal(&self, call: &Call, request: &Request) -> Option<Status> {
-        let (protocol, headers) = (&self.protocol, request.headers());
-        let path = request.uri().path();
+    fn refusal(&self, call: &Call, path: &str, headers: &HeaderMap) -> Option<Status> {
+        let protocol = &self.protocol;
         protocol
             .early_refusal(&call.caller, headers)
             .or_else(|| authentication::admit(&self.context, call.method, path, &call.caller).err())
             .or_else(|| protocol.refusal(call.method, headers))
+    }
+
+    /// Whether a request that is not refused can pass without [`Protocol::confirm`].
+    fn allows_now(&self, call: &Call, headers: &HeaderMap) -> bool {
+        let required = call.method.required;
+        let has_right = || {
+            call.caller
+                .permit_now(&self.context)
+                .meets(required)
+                .is_ok()
+        };
+        (!required.is_of_the_policy() || has_right()) && !self.protocol.must_wait(headers)
     }
 
     /// Records and counts a refusal, and returns the response.
@@ -283,8 +311,7 @@ impl<P: Protocol> Shared<P> {
 }
 
 impl Call {
-    fn of<P: Protocol>(request: &Request) -> Self {
-        let path = request.uri().path();
+    fn new<P: Protocol>(path: &str, caller: Caller) -> Self {
         let name = path.strip_prefix('/');
         let index = P::METHODS
             .iter()
@@ -292,7 +319,7 @@ impl Call {
         Self {
             method: index.map_or_else(|| P::unlisted(path), |index| &P::METHODS[index]),
             index,
-            caller: Caller::among(request.extensions()),
+            caller,
         }
     }
 }

@@ -23,24 +23,11 @@ pub(in crate::api) async fn range(
     caller: &Caller,
     deadline: Instant,
 ) -> Result<v1::RangeResponse, Status> {
+    let mut wanted = Wanted::of(&request);
     let range = convert::range(request.range)?;
     if !request.folder.is_empty() && !range.is_within(&KeyRange::prefix(request.folder.clone())) {
         return Err(status::invalid("the range must be within the folder"));
     }
-    let mut wanted = Wanted {
-        shown: if request.without_any_records {
-            Shown::WithoutAnyRecords
-        } else if request.without_records {
-            Shown::WithoutRecords
-        } else {
-            Shown::All
-        },
-        limit: request.limit,
-        keys_only: request.keys_only,
-        count_only: request.count_only,
-        without_count: request.without_count,
-        folder: Some(request.folder.len()).filter(|length| *length > 0),
-    };
     context.freshen(request.consistency, deadline).await?;
     let capability = if wanted.keys_only || wanted.count_only {
         Capability::List
@@ -101,6 +88,30 @@ pub(in crate::api) async fn range(
     Ok(answer)
 }
 
+/// The same for the local read of one plain key that the caller may read. `None` for any other request.
+pub(crate) fn at_once(
+    context: &NodeContext,
+    request: &v1::RangeRequest,
+    caller: &Caller,
+) -> Option<v1::RangeResponse> {
+    let is_current = request.consistency() == v1::Consistency::Local && request.revision == 0;
+    let wants_value = !request.keys_only && !request.count_only && request.folder.is_empty();
+    if !is_current || !wants_value {
+        return None;
+    }
+    let range = convert::range(request.range.clone()).ok()?;
+    let key = range.as_single()?;
+    let mut answer = context.read(|state| {
+        caller.permit(state).read(&range).ok()?;
+        let is_secret = state
+            .get(key)
+            .is_some_and(|it| it.value.kind() == ValueKind::Sealed);
+        (!is_secret).then(|| one(state, key, Wanted::of(request)))
+    })?;
+    answer.header = context.header(answer.revision);
+    Some(answer)
+}
+
 /// The options of a range read.
 #[derive(Clone, Copy)]
 struct Wanted {
@@ -126,6 +137,23 @@ enum Shown {
 }
 
 impl Wanted {
+    fn of(request: &v1::RangeRequest) -> Self {
+        Self {
+            shown: if request.without_any_records {
+                Shown::WithoutAnyRecords
+            } else if request.without_records {
+                Shown::WithoutRecords
+            } else {
+                Shown::All
+            },
+            limit: request.limit,
+            keys_only: request.keys_only,
+            count_only: request.count_only,
+            without_count: request.without_count,
+            folder: Some(request.folder.len()).filter(|length| *length > 0),
+        }
+    }
+
     fn is_in_folder(self, key: &Key) -> bool {
         let name = self.folder.and_then(|length| key.as_bytes().get(length..));
         name.is_none_or(|name| !name.contains(&b'/'))

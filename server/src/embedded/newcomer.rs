@@ -6,6 +6,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use futures::future::BoxFuture;
 use holdfast_kernel::{
     dir::{Maker, NodeDir, UnfinishedDir, starts::Starts},
     identity::JoinToken,
@@ -29,28 +30,30 @@ use crate::{
 };
 
 /// Founds the cluster or joins it, however long that takes. The replica answers with `joining` once it knows of a cluster.
-pub(super) async fn arrive(
-    replica: &Embedded,
-    list: &ReplicaList,
+pub(super) fn arrive<'a>(
+    replica: &'a Embedded,
+    list: &'a ReplicaList,
     joining: Stage,
-) -> Result<NodeDir, EmbeddedError> {
-    let stage = match replica.interrupted() {
-        Some(Maker::Join) => joining.clone(),
-        _ => Stage::Empty {
-            start: rand::random(),
-        },
-    };
-    replica.node_name()?;
-    let (listener, _) = bind(&replica.listen_address()).await?;
-    let (stage, current) = watch::channel(stage);
-    let greeter = Greeter {
-        list: list.clone(),
-        stage: Arc::new(move || current.borrow().clone()),
-    };
-    tokio::select! {
-        arrived = take_steps(replica, list, &stage, &joining) => arrived,
-        never = answer_greetings(listener, greeter) => match never {},
-    }
+) -> BoxFuture<'a, Result<NodeDir, EmbeddedError>> {
+    Box::pin(async move {
+        let stage = match replica.interrupted() {
+            Some(Maker::Join) => joining.clone(),
+            _ => Stage::Empty {
+                start: rand::random(),
+            },
+        };
+        replica.node_name()?;
+        let (listener, _) = bind(&replica.listen_address()).await?;
+        let (stage, current) = watch::channel(stage);
+        let greeter = Greeter {
+            list: list.clone(),
+            stage: Arc::new(move || current.borrow().clone()),
+        };
+        tokio::select! {
+            arrived = take_steps(replica, list, &stage, &joining) => arrived,
+            never = answer_greetings(listener, greeter) => match never {},
+        }
+    })
 }
 
 async fn take_steps(

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, path::PathBuf, sync::LazyLock, time::SystemTime};
 
+use futures::future::BoxFuture;
 use holdfast_kernel::{
     dir::{DirError, Maker, NodeDir, UnfinishedDir, starts::Place},
     listed::{
@@ -42,32 +43,38 @@ impl Embedded {
     /// If the previous start of the folder has called this too, it logs a warning, and the recovery does nothing. A copy, whose
     /// secret and addresses have all changed, becomes a cluster with a new id and CA.
     pub async fn recover(&self) -> Result<Recovery, RecoverError> {
-        let mut dir = NodeDir::open_to_recover(&self.dir)?;
-        dir.unlock_with(self.unlock());
-        let list = self
-            .list()
-            .map_err(|error| RecoverError::List(Box::new(error)))?;
-        if let Some(list) = &list
-            && self.note_if_copy(&dir, list)?
-        {
-            return Recovery::examine(dir).await;
-        }
-        let generation = own_generation(&dir)?;
-        if dir.update_starts(|starts| starts.recover.call(*PROCESS, generation))? {
-            let repeated = Recovery::repeated(&dir)?;
-            tracing::warn!("{repeated}");
-            return Ok(repeated);
-        }
-        let moved = match &list {
-            Some(list) => find_members(&dir, list).await,
-            None => BTreeMap::new(),
-        };
-        let examined = Recovery::examine_with(dir, moved).await;
-        if examined.as_ref().is_err_and(RecoverError::is_refusal) {
-            NodeDir::open_without_data(&self.dir)?
-                .update_starts(|starts| starts.recover.refuse(*PROCESS))?;
-        }
-        examined
+        self.examine().await
+    }
+
+    fn examine(&self) -> BoxFuture<'_, Result<Recovery, RecoverError>> {
+        Box::pin(async move {
+            let mut dir = NodeDir::open_to_recover(&self.dir)?;
+            dir.unlock_with(self.unlock());
+            let list = self
+                .list()
+                .map_err(|error| RecoverError::List(Box::new(error)))?;
+            if let Some(list) = &list
+                && self.note_if_copy(&dir, list)?
+            {
+                return Recovery::examine(dir).await;
+            }
+            let generation = own_generation(&dir)?;
+            if dir.update_starts(|starts| starts.recover.call(*PROCESS, generation))? {
+                let repeated = Recovery::repeated(&dir)?;
+                tracing::warn!("{repeated}");
+                return Ok(repeated);
+            }
+            let moved = match &list {
+                Some(list) => find_members(&dir, list).await,
+                None => BTreeMap::new(),
+            };
+            let examined = Recovery::examine_with(dir, moved).await;
+            if examined.as_ref().is_err_and(RecoverError::is_refusal) {
+                NodeDir::open_without_data(&self.dir)?
+                    .update_starts(|starts| starts.recover.refuse(*PROCESS))?;
+            }
+            examined
+        })
     }
 
     /// Returns whether the folder is a copy, and stores that for its recovery.
@@ -87,40 +94,46 @@ impl Embedded {
     /// The cluster gets a new id and CA, as with [`crate::restore`]. Refused while a listed replica serves a cluster.
     /// If the folder comes from a restore already, this only logs a warning.
     pub async fn restore(&self, backup: impl Into<PathBuf>) -> Result<(), EmbeddedError> {
-        if NodeDir::open_without_lock(&self.dir).is_ok_and(|dir| is_restored(&dir)) {
-            tracing::warn!(
-                "`restore` does nothing, because this folder was restored already. Remove the call; to restore again, move the folder away"
-            );
-            return Ok(());
-        }
-        let options = RestoreOptions {
-            from: backup.into(),
-            dir: self.dir.clone(),
-            name: self.node_name()?,
-            listen: self.listen_address(),
-            advertise: self.advertise.clone(),
-            http: None,
-            etcd: self.etcd.clone(),
-            trust: Trust::AsItSays,
-            holder: self.recovery_key()?.map(Holder::Recovery),
-            key_protector: self.key_protector(),
-            unlock: self.unlock(),
-        };
-        if let Some(list) = self.list()? {
-            let mut answers = greeting::ask_others(&list).await.into_iter();
-            if let Some((address, _)) = answers.find(|(_, answer)| answer.cluster().is_some()) {
-                return Err(EmbeddedError::ClusterRuns(address));
+        self.restore_from(backup.into()).await
+    }
+
+    fn restore_from(&self, backup: PathBuf) -> BoxFuture<'_, Result<(), EmbeddedError>> {
+        Box::pin(async move {
+            if NodeDir::open_without_lock(&self.dir).is_ok_and(|dir| is_restored(&dir)) {
+                tracing::warn!(
+                    "`restore` does nothing, because this folder was restored already. Remove the call; to restore again, move the folder away"
+                );
+                return Ok(());
             }
-        }
-        let restoring = tokio::task::spawn_blocking(move || {
-            let folder = || {
-                UnfinishedDir::start_over(&options.dir, Maker::Restore)?;
-                Ok(options.dir.clone())
+            let options = RestoreOptions {
+                from: backup,
+                dir: self.dir.clone(),
+                name: self.node_name()?,
+                listen: self.listen_address(),
+                advertise: self.advertise.clone(),
+                http: None,
+                etcd: self.etcd.clone(),
+                trust: Trust::AsItSays,
+                holder: self.recovery_key()?.map(Holder::Recovery),
+                key_protector: self.key_protector(),
+                unlock: self.unlock(),
             };
-            restore_into(&options, None, folder, SystemTime::now()).map(drop)
-        });
-        let restored = restoring.await;
-        Ok(restored.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))?)
+            if let Some(list) = self.list()? {
+                let mut answers = greeting::ask_others(&list).await.into_iter();
+                if let Some((address, _)) = answers.find(|(_, answer)| answer.cluster().is_some()) {
+                    return Err(EmbeddedError::ClusterRuns(address));
+                }
+            }
+            let restoring = tokio::task::spawn_blocking(move || {
+                let folder = || {
+                    UnfinishedDir::start_over(&options.dir, Maker::Restore)?;
+                    Ok(options.dir.clone())
+                };
+                restore_into(&options, None, folder, SystemTime::now()).map(drop)
+            });
+            let restored = restoring.await;
+            Ok(restored.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))?)
+        })
     }
 }
 

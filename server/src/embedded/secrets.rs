@@ -9,6 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use holdfast_client::{Client, NewRecovery, WriteError};
 use holdfast_core::{
     Recovery, State,
@@ -35,30 +36,39 @@ impl Embedded {
     ///
     /// Earlier backups still open with the earlier secret, and only with that one.
     pub async fn replace_recovery_key(&self, node: &Node) -> Result<(), EmbeddedError> {
-        let key = self
-            .recovery_key()?
-            .ok_or(EmbeddedError::RecoverySecret("is missing"))?;
-        let context = node.context();
-        loop {
-            Waiting::new().until_ready(node).await?;
-            if context.barrier(Instant::now() + TIMEOUT).await.is_err() {
-                continue;
-            }
-            let before = context.read(|state| state.recovery().cloned());
-            let step = match before.clone() {
-                Some(own) if is_same(&own, &key) && own.verified_at.is_some() => break,
-                Some(own) if is_same(&own, &key) => Step::Verify(own),
-                other => Step::SetKey(other),
-            };
-            // Another instance may have been faster.
-            if let Err(error) = take(step, &node.client(), &key).await {
-                drop(context.barrier(Instant::now() + TIMEOUT).await);
-                if context.read(|state| state.recovery() == before.as_ref()) {
-                    return Err(EmbeddedError::RecoveryKey(Box::new(error)));
+        self.impose_recovery_key(node).await
+    }
+
+    fn impose_recovery_key<'a>(
+        &'a self,
+        node: &'a Node,
+    ) -> BoxFuture<'a, Result<(), EmbeddedError>> {
+        Box::pin(async move {
+            let key = self
+                .recovery_key()?
+                .ok_or(EmbeddedError::RecoverySecret("is missing"))?;
+            let context = node.context();
+            loop {
+                Waiting::new().until_ready(node).await?;
+                if context.barrier(Instant::now() + TIMEOUT).await.is_err() {
+                    continue;
+                }
+                let before = context.read(|state| state.recovery().cloned());
+                let step = match before.clone() {
+                    Some(own) if is_same(&own, &key) && own.verified_at.is_some() => break,
+                    Some(own) if is_same(&own, &key) => Step::Verify(own),
+                    other => Step::SetKey(other),
+                };
+                // Another instance may have been faster.
+                if let Err(error) = take(step, &node.client(), &key).await {
+                    drop(context.barrier(Instant::now() + TIMEOUT).await);
+                    if context.read(|state| state.recovery() == before.as_ref()) {
+                        return Err(EmbeddedError::RecoveryKey(Box::new(error)));
+                    }
                 }
             }
-        }
-        Ok(enable(node, key).await?)
+            Ok(enable(node, key).await?)
+        })
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, time::SystemTime};
 
+use futures::future::BoxFuture;
 use holdfast_kernel::{
     context::listed::Listed,
     dir::{NodeDir, configuration::NodeConfiguration},
@@ -19,53 +20,59 @@ use crate::{init::init, join::join, node::Node, recover::knows_no_other_node};
 
 impl Embedded {
     /// Everything before the start of the node: opens the folder, or founds or joins the cluster.
-    pub(crate) async fn prepare(&self) -> Result<(NodeDir, Option<Listed>), EmbeddedError> {
-        let list = self.list()?;
-        self.recovery_key()?;
-        let mut dir = match self.open()? {
-            Some(dir) => dir,
-            None => create(self, list.as_ref()).await?,
-        };
-        // Also if the start fails, or a fenced folder could never be recovered again.
-        repair::note_start(&dir)?;
-        dir.check_not_fenced()?;
-        dir.unlock_with(self.unlock());
-        let Some(list) = list else {
-            return Ok((dir, None));
-        };
-        if self.note_if_copy(&dir, &list)? {
-            let alone = knows_no_other_node(dir).await;
-            dir = alone.ok_or_else(|| EmbeddedError::Copy(self.dir.clone()))?;
-        }
-        match list.founding {
-            Founding::Unanimous => follow_list(self, &list, &mut dir).await?,
-            Founding::Alone => refuse_second_cluster(&list, &dir).await?,
-        }
-        let listed = Listed {
-            founders: dir.update_starts(|starts| std::mem::take(&mut starts.founders))?,
-            is_forming: list.founding == Founding::Unanimous && dir.awaits_majority(),
-            list,
-        };
-        Ok((dir, Some(listed)))
+    pub(crate) fn prepare(
+        &self,
+    ) -> BoxFuture<'_, Result<(NodeDir, Option<Listed>), EmbeddedError>> {
+        Box::pin(async move {
+            let list = self.list()?;
+            self.recovery_key()?;
+            let mut dir = match self.open()? {
+                Some(dir) => dir,
+                None => create(self, list.as_ref()).await?,
+            };
+            // Also if the start fails, or a fenced folder could never be recovered again.
+            repair::note_start(&dir)?;
+            dir.check_not_fenced()?;
+            dir.unlock_with(self.unlock());
+            let Some(list) = list else {
+                return Ok((dir, None));
+            };
+            if self.note_if_copy(&dir, &list)? {
+                let alone = knows_no_other_node(dir).await;
+                dir = alone.ok_or_else(|| EmbeddedError::Copy(self.dir.clone()))?;
+            }
+            match list.founding {
+                Founding::Unanimous => follow_list(self, &list, &mut dir).await?,
+                Founding::Alone => refuse_second_cluster(&list, &dir).await?,
+            }
+            let listed = Listed {
+                founders: dir.update_starts(|starts| std::mem::take(&mut starts.founders))?,
+                is_forming: list.founding == Founding::Unanimous && dir.awaits_majority(),
+                list,
+            };
+            Ok((dir, Some(listed)))
+        })
     }
 
     /// Everything after it: the first wait for a majority, the secrets, and the report of ignored arguments.
-    pub(crate) async fn settle(&self, node: &Node) -> Result<(), EmbeddedError> {
-        let context = node.context();
-        if context.listed.iter().any(|listed| listed.is_forming) {
-            Waiting::new().until_ready(node).await?;
-        }
-        if let Some(key) = self.recovery_key()? {
-            secrets::enable(node, key).await?;
-        }
-        let program = &context.program;
-        program
-            .overruled
-            .get_or_init(|| self.overruled_by(node.dir().configuration()));
-        for ignored in context.read(|state| program.ignored_arguments(state)) {
-            tracing::warn!("{ignored}");
-        }
-        Ok(())
+    pub(crate) fn settle<'a>(&'a self, node: &'a Node) -> BoxFuture<'a, Result<(), EmbeddedError>> {
+        Box::pin(async move {
+            let context = node.context();
+            if context.listed.iter().any(|listed| listed.is_forming) {
+                Waiting::new().until_ready(node).await?;
+            }
+            if let Some(key) = self.recovery_key()? {
+                secrets::enable(node, key).await?;
+            }
+            let program = &context.program;
+            program
+                .overruled
+                .get_or_init(|| self.overruled_by(node.dir().configuration()));
+            for ignored in context.read(|state| program.ignored_arguments(state)) {
+                tracing::warn!("{ignored}");
+            }
+            Ok(())
+        })
     }
 
     /// Describes the arguments that only a new folder would follow.

@@ -1,10 +1,74 @@
-//! Tells a program that its node has stopped serving for good.
+//! The end of a node: on request, or because it has stopped serving for good.
 
+use std::time::Duration;
+
+use futures::future::BoxFuture;
 use holdfast_kernel::tasks::membership;
 
 use super::{IfRemoved, Node, Stopped};
 
 impl Node {
+    /// Stops the node: transfers leadership, completes pending requests, ends watches with a hint to use another node, and
+    /// marks the shutdown as clean.
+    pub async fn shutdown(self) {
+        self.stop_serving().await;
+    }
+
+    fn stop_serving(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            tracing::info!(node = %self.context.name, "the node is stopping");
+            self.serving.report_stopping().await;
+            self.transfer_leadership().await;
+            self.context.closing.cancel();
+            self.serving.stop_accepting();
+            if let Some(etcd) = &self.etcd {
+                etcd.serving.stop_accepting();
+            }
+            if tokio::time::timeout(DRAIN_TIMEOUT, self.context.in_flight.drained())
+                .await
+                .is_err()
+            {
+                tracing::warn!(
+                    "some requests did not complete in time; their clients retry at other nodes"
+                );
+            }
+            self.context.replica.store().cancel_snapshots();
+            self.tasks.wait().await;
+            self.bootstrap.abort();
+            self.context.audit.end().await;
+            self.context.replica.shutdown().await;
+            if let Some(etcd) = &self.etcd {
+                etcd.serving.end(CLOSE_TIMEOUT).await;
+            }
+            self.serving.end(CLOSE_TIMEOUT).await;
+            tracing::info!(node = %self.context.name, "the node has stopped");
+        })
+    }
+
+    async fn transfer_leadership(&self) {
+        let status = self.context.replica.status();
+        if status.leader != Some(self.context.id) || status.voters.len() < 2 {
+            return;
+        }
+        let deadline = std::time::Instant::now() + TRANSFER_TIMEOUT;
+        // During a membership change, both the old and the new set of voters may need this node.
+        if membership::wait_until(&self.context, deadline, |_| true)
+            .await
+            .is_err()
+        {
+            tracing::warn!("this node stops during a membership change");
+        }
+        match self
+            .context
+            .replica
+            .transfer_leader(None, deadline.into())
+            .await
+        {
+            Ok(leader) => tracing::info!(%leader, "leadership was transferred"),
+            Err(error) => tracing::warn!(%error, "leadership could not be transferred"),
+        }
+    }
+
     /// Waits until the node stops unexpectedly, and returns the reason. For an embedded replica, that includes being removed or
     /// fenced.
     pub async fn wait(&self) -> Stopped {
@@ -33,11 +97,13 @@ impl Node {
     }
 
     /// Waits until the node is fenced, and its peers need it no more. Returns the reason.
-    async fn fenced(&self) -> String {
-        let fence = &self.context.fence;
-        let released = membership::until_released(&self.context);
-        fence.settled.run_until_cancelled(released).await;
-        fence.raised().await.to_string()
+    fn fenced(&self) -> BoxFuture<'_, String> {
+        Box::pin(async move {
+            let fence = &self.context.fence;
+            let released = membership::until_released(&self.context);
+            fence.settled.run_until_cancelled(released).await;
+            fence.raised().await.to_string()
+        })
     }
 
     async fn etcd_ended(&self) {
@@ -47,3 +113,9 @@ impl Node {
         }
     }
 }
+
+const TRANSFER_TIMEOUT: Duration = Duration::from_millis(2_500);
+/// Limit for pending requests at shutdown.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
+/// Limit for closing connections after the last response.
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(300);

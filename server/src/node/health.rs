@@ -5,15 +5,17 @@ use std::sync::{Arc, OnceLock};
 use holdfast_etcd::Probes;
 use holdfast_kernel::{context::NodeContext, health::replication::STALLED_SYNC_MS};
 
-/// The health of a node.
+use super::handle::{NodeHandle, STOPPED};
+
+/// The health of a node. It does not keep the node or its folder.
 #[derive(Clone)]
 pub struct Health {
-    context: Arc<NodeContext>,
+    node: NodeHandle,
 }
 
 impl Health {
-    pub(super) fn of(context: Arc<NodeContext>) -> Self {
-        Self { context }
+    pub(super) fn of(node: NodeHandle) -> Self {
+        Self { node }
     }
 
     /// For the etcd port.
@@ -28,62 +30,80 @@ impl Health {
 
     /// Whether the process works; otherwise the reason.
     pub fn alive(&self) -> Result<(), String> {
-        if let Some(why) = self.context.fence.reason() {
-            return Err(why.to_string());
-        }
-        match &*self.context.replica.failure().borrow() {
-            Some(why) => Err(why.clone()),
-            None => Ok(()),
-        }
+        self.check(alive)
     }
 
     /// How many certificates somebody has to renew within each of these numbers of days.
     #[cfg(feature = "programs")]
     pub(crate) fn expiring_certificates(&self, days: [u32; 3]) -> [usize; 3] {
-        holdfast_kernel::health::expiry::counts(&self.context, days)
+        self.read(|context| holdfast_kernel::health::expiry::counts(context, days))
     }
 
     /// The findings of a moment ago.
     #[cfg(feature = "programs")]
     pub(crate) fn findings(&self) -> Arc<[holdfast_kernel::context::findings::Finding]> {
-        self.context.findings.latest()
+        self.read(|context| context.findings.latest())
     }
 
     /// The conditions of the apps and services of a moment ago.
     #[cfg(feature = "programs")]
     pub(crate) fn conditions(&self) -> Vec<holdfast_model::condition::Condition> {
-        self.context.findings.conditions.lock().clone()
+        self.read(|context| context.findings.conditions.lock().clone())
     }
 
     /// Whether requests should be sent here; otherwise the reason.
     pub fn ready(&self) -> Result<(), String> {
-        self.alive()?;
-        if self.context.closing.is_cancelled() {
-            return Err("the node is stopping".to_owned());
-        }
-        self.context.check_majority_has_joined()?;
-        let (id, replica) = (self.context.id, &self.context.replica);
-        let Some(role) = self.context.own_role() else {
-            return Err("the node does not know yet that it is a member".to_owned());
-        };
-        if replica.health().pending_sync.as_millis() >= STALLED_SYNC_MS.into() {
-            return Err("a write to the node's disk has not returned".to_owned());
-        }
-        match self.context.leadership() {
-            leadership if leadership.leader == Some(id) && !leadership.is_self_ready => {
-                Err("the node is the leader, but not ready yet".to_owned())
-            }
-            leadership if leadership.leader.is_none() => Err("no leader is known".to_owned()),
-            _ if !self.has_quorum() => Err("no majority of the voters responds".to_owned()),
-            _ if role.votes() && !replica.status().voters.contains(&id) => {
-                Err("the node does not vote yet; it first has to receive the data".to_owned())
-            }
-            _ => Ok(()),
-        }
+        self.check(ready)
     }
 
     /// Whether there is a leader with a majority of the voters.
     pub fn has_quorum(&self) -> bool {
-        *self.context.quorum.borrow()
+        self.read(|context| *context.quorum.borrow())
+    }
+
+    fn check(&self, check: fn(&NodeContext) -> Result<(), String>) -> Result<(), String> {
+        self.node.with(|node| check(&node.context)).ok_or(STOPPED)?
+    }
+
+    fn read<R: Default>(&self, read: impl FnOnce(&Arc<NodeContext>) -> R) -> R {
+        self.node
+            .with(|node| read(&node.context))
+            .unwrap_or_default()
+    }
+}
+
+fn alive(context: &NodeContext) -> Result<(), String> {
+    if let Some(why) = context.fence.reason() {
+        return Err(why.to_string());
+    }
+    match &*context.replica.failure().borrow() {
+        Some(why) => Err(why.clone()),
+        None => Ok(()),
+    }
+}
+
+fn ready(context: &NodeContext) -> Result<(), String> {
+    alive(context)?;
+    if context.closing.is_cancelled() {
+        return Err("the node is stopping".to_owned());
+    }
+    context.check_majority_has_joined()?;
+    let (id, replica) = (context.id, &context.replica);
+    let Some(role) = context.own_role() else {
+        return Err("the node does not know yet that it is a member".to_owned());
+    };
+    if replica.health().pending_sync.as_millis() >= STALLED_SYNC_MS.into() {
+        return Err("a write to the node's disk has not returned".to_owned());
+    }
+    match context.leadership() {
+        leadership if leadership.leader == Some(id) && !leadership.is_self_ready => {
+            Err("the node is the leader, but not ready yet".to_owned())
+        }
+        leadership if leadership.leader.is_none() => Err("no leader is known".to_owned()),
+        _ if !*context.quorum.borrow() => Err("no majority of the voters responds".to_owned()),
+        _ if role.votes() && !replica.status().voters.contains(&id) => {
+            Err("the node does not vote yet; it first has to receive the data".to_owned())
+        }
+        _ => Ok(()),
     }
 }

@@ -6,7 +6,9 @@ mod bootstrap;
 mod clones;
 mod connection;
 mod end;
+mod handle;
 mod health;
+mod in_process;
 mod member_file;
 mod metric_help;
 mod runtime;
@@ -19,6 +21,7 @@ use std::{
     time::Duration,
 };
 
+use futures::future::BoxFuture;
 use holdfast_client::Client;
 use holdfast_core::State;
 use holdfast_kernel::{
@@ -32,7 +35,7 @@ use holdfast_kernel::{
     dir::{DirError, NodeDir, configuration::NodeConfiguration},
     identity::tls::PeerDialer,
     keyring::Keys,
-    tasks::{self, membership},
+    tasks,
 };
 use holdfast_proto::NodeName;
 use holdfast_raft::{Replica, ReplicaOptions, Timing};
@@ -41,7 +44,12 @@ use tokio::{net::TcpListener, sync::mpsc, task::JoinHandle};
 use tokio_util::task::TaskTracker;
 use tonic::transport::Channel;
 
-use self::{runtime::NodeRuntime, services::Serving};
+use self::{
+    handle::{Attached, NodeHandle},
+    in_process::InProcessNode,
+    runtime::NodeRuntime,
+    services::Serving,
+};
 use crate::features::{self, backup};
 
 pub use self::health::Health;
@@ -49,8 +57,7 @@ pub use self::health::Health;
 /// A running node, with threads of its own. Dropping it without [`Node::shutdown`] is like a power loss: when `drop` returns,
 /// the node has stopped, and its folder and ports are free.
 pub struct Node {
-    /// Dropped first, so that nothing runs while the rest is dropped.
-    runtime: Option<NodeRuntime>,
+    handle: NodeHandle,
     context: Arc<NodeContext>,
     dir: Arc<NodeDir>,
     address: SocketAddr,
@@ -60,6 +67,8 @@ pub struct Node {
     tasks: TaskTracker,
     bootstrap: JoinHandle<()>,
     if_removed: IfRemoved,
+    /// Dropped last, so that it closes the files, which may hang.
+    runtime: Option<NodeRuntime>,
 }
 
 /// What a node does that learns that it was removed or fenced.
@@ -138,26 +147,33 @@ impl Node {
         Self::start_or(dir, IfRemoved::Report, None).await
     }
 
-    pub(crate) async fn start_or(
+    pub(crate) fn start_or(
         dir: NodeDir,
         if_removed: IfRemoved,
         listed: Option<Listed>,
-    ) -> Result<Self, StartError> {
-        metric_help::describe();
-        let services = |error: &dyn std::fmt::Display| StartError::Services(error.to_string());
-        let runtime = NodeRuntime::new(
-            dir.configuration().worker_threads,
-            if_removed == IfRemoved::Fail,
-        );
-        let runtime = runtime.map_err(|error| services(&error))?;
-        let started = runtime.run(Self::start_here(dir, if_removed, listed)).await;
-        let mut node = started.map_err(|error| services(&error))??;
-        node.runtime = Some(runtime);
-        Ok(node)
+    ) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(async move {
+            metric_help::describe();
+            let services = |error: &dyn std::fmt::Display| StartError::Services(error.to_string());
+            let handle = NodeHandle::default();
+            let runtime = NodeRuntime::new(
+                handle.clone(),
+                dir.configuration().worker_threads,
+                if_removed == IfRemoved::Fail,
+            );
+            let runtime = runtime.map_err(|error| services(&error))?;
+            let started = runtime
+                .run(Self::start_here(handle, dir, if_removed, listed))
+                .await;
+            let mut node = started.map_err(|error| services(&error))??;
+            node.runtime = Some(runtime);
+            Ok(node)
+        })
     }
 
     /// Starts the node in the current runtime.
     async fn start_here(
+        handle: NodeHandle,
         dir: NodeDir,
         if_removed: IfRemoved,
         listed: Option<Listed>,
@@ -231,9 +247,14 @@ impl Node {
         let (local, locals) = mpsc::channel(MAX_PENDING_LOCAL_CONNECTIONS);
         let connections = connection::all(listener, &tls, context.greeter(), locals);
         let serving = Serving::begin(&context, connections);
+        handle.attach(Attached {
+            context: context.clone(),
+            api: serving.api.clone(),
+            runtime: tokio::runtime::Handle::current(),
+        });
         let etcd = etcd.map(|(listener, address)| {
             let tls = (!configuration.etcd_plaintext).then_some(&tls);
-            let probes = Arc::new(Health::of(context.clone()).into_probes());
+            let probes = Arc::new(Health::of(handle.clone()).into_probes());
             let make_backup: holdfast_etcd::MakeBackup =
                 |context| Box::pin(backup::api::create_unlisted(context));
             let serving =
@@ -265,6 +286,7 @@ impl Node {
         tasks.close();
         tracing::info!(node = %context.name, id = %context.id, %address, "the node is listening");
         Ok(Self {
+            handle,
             runtime: None,
             context,
             dir,
@@ -325,22 +347,27 @@ impl Node {
         &self.context.replica
     }
 
-    /// Its health, for as long as the caller keeps the handle.
+    /// Its health. After the node has stopped, the handle says so.
     pub fn health(&self) -> Health {
-        Health::of(self.context.clone())
+        Health::of(self.handle.clone())
     }
 
     /// A client of the cluster through this node, without a network connection. Its identity is `client/embedded`, which may
     /// do everything except reveal secrets until the policy is changed. Its caches are encrypted with a key that is derived
-    /// from the node key.
+    /// from the node key. It works in any tokio runtime, and does not keep the node running.
     pub fn client(&self) -> Client {
         let cache_key = self.context.keys.node().map(NodeKey::cache_key);
-        Client::of_replica(self.channel(), &self.context.cluster, cache_key)
-            .named_after(self.context.name.as_str())
+        let NodeContext { name, cluster, .. } = &*self.context;
+        let node = Arc::new(InProcessNode {
+            node: self.handle.clone(),
+            caller: Caller::embedded(cluster),
+        });
+        Client::of_replica(node, name.as_str(), cluster, cache_key)
             .following_quorum(self.context.lacks_quorum.clone())
     }
 
-    /// A channel for the generated clients of `holdfast_proto::v1`, as [`Node::client`] uses it.
+    /// A channel for the generated clients of `holdfast_proto::v1`, with the identity of [`Node::client`]. Must be called in a
+    /// tokio runtime.
     pub fn channel(&self) -> Channel {
         let caller = Caller::embedded(&self.context.cluster);
         connection::channel(self.local.clone(), caller)
@@ -382,60 +409,6 @@ impl Node {
         }
         is_empty()
     }
-
-    /// Stops the node: transfers leadership, completes pending requests, ends watches with a hint to use another node, and
-    /// marks the shutdown as clean.
-    pub async fn shutdown(self) {
-        tracing::info!(node = %self.context.name, "the node is stopping");
-        self.serving.report_stopping().await;
-        self.transfer_leadership().await;
-        self.context.closing.cancel();
-        self.serving.stop_accepting();
-        if let Some(etcd) = &self.etcd {
-            etcd.serving.stop_accepting();
-        }
-        if tokio::time::timeout(DRAIN_TIMEOUT, self.context.in_flight.drained())
-            .await
-            .is_err()
-        {
-            tracing::warn!(
-                "some requests did not complete in time; their clients retry at other nodes"
-            );
-        }
-        self.tasks.wait().await;
-        self.bootstrap.abort();
-        self.context.audit.end().await;
-        self.context.replica.shutdown().await;
-        if let Some(etcd) = &self.etcd {
-            etcd.serving.end(CLOSE_TIMEOUT).await;
-        }
-        self.serving.end(CLOSE_TIMEOUT).await;
-        tracing::info!(node = %self.context.name, "the node has stopped");
-    }
-
-    async fn transfer_leadership(&self) {
-        let status = self.context.replica.status();
-        if status.leader != Some(self.context.id) || status.voters.len() < 2 {
-            return;
-        }
-        let deadline = std::time::Instant::now() + TRANSFER_TIMEOUT;
-        // During a membership change, both the old and the new set of voters may need this node.
-        if membership::wait_until(&self.context, deadline, |_| true)
-            .await
-            .is_err()
-        {
-            tracing::warn!("this node stops during a membership change");
-        }
-        match self
-            .context
-            .replica
-            .transfer_leader(None, deadline.into())
-            .await
-        {
-            Ok(leader) => tracing::info!(%leader, "leadership was transferred"),
-            Err(error) => tracing::warn!(%error, "leadership could not be transferred"),
-        }
-    }
 }
 
 fn timing(configuration: &NodeConfiguration) -> Timing {
@@ -461,8 +434,3 @@ pub(crate) async fn bind(address: &str) -> Result<(TcpListener, SocketAddr), Sta
 const MAX_PENDING_LOCAL_CONNECTIONS: usize = 16;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(5);
-const TRANSFER_TIMEOUT: Duration = Duration::from_millis(2_500);
-/// Limit for pending requests at shutdown.
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
-/// Limit for closing connections after the last response.
-const CLOSE_TIMEOUT: Duration = Duration::from_millis(300);

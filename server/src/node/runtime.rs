@@ -1,6 +1,6 @@
 //! The threads of a node, which end with it.
 
-use std::{future::Future, io, time::Duration};
+use std::{future::Future, io, sync::mpsc, time::Duration};
 
 use holdfast_raft::cooperative_yield;
 use tokio::{
@@ -8,15 +8,22 @@ use tokio::{
     task::JoinError,
 };
 
+use super::handle::NodeHandle;
+
 /// A runtime for all tasks of one node. Dropping it ends them, wherever they wait, like the loss of power.
 pub(super) struct NodeRuntime {
     runtime: Option<Runtime>,
+    node: NodeHandle,
     stop_timeout: Duration,
 }
 
 impl NodeRuntime {
     /// `threads`: by default half the cores.
-    pub(super) fn new(threads: Option<usize>, is_embedded: bool) -> io::Result<Self> {
+    pub(super) fn new(
+        node: NodeHandle,
+        threads: Option<usize>,
+        is_embedded: bool,
+    ) -> io::Result<Self> {
         let runtime = Builder::new_multi_thread()
             .worker_threads(threads.unwrap_or_else(half_the_cores))
             .enable_all()
@@ -26,6 +33,7 @@ impl NodeRuntime {
             .build()?;
         Ok(Self {
             runtime: Some(runtime),
+            node,
             stop_timeout: if is_embedded {
                 EMBEDDED_STOP_TIMEOUT
             } else {
@@ -55,15 +63,25 @@ impl NodeRuntime {
 }
 
 impl Drop for NodeRuntime {
-    /// Returns when the tasks have ended, so that port and folder can be used again.
+    /// Returns when port and folder can be used again. If the disk hangs, it returns after a time, and the folder stays locked
+    /// until the last thread that could write to it has ended.
     fn drop(&mut self) {
-        let Some(runtime) = self.runtime.take() else {
-            return;
-        };
-        let timeout = self.stop_timeout;
-        // In a thread of its own: a runtime cannot be waited for in an async function.
-        let stopping = std::thread::spawn(move || runtime.shutdown_timeout(timeout));
-        let _ = stopping.join();
+        let (runtime, node) = (self.runtime.take(), self.node.detach());
+        if let Some(node) = &node {
+            node.context.replica.store().cancel_snapshots();
+        }
+        let (stopping, stopped) = mpsc::channel::<()>();
+        std::thread::spawn(move || {
+            drop(runtime);
+            if let Some(node) = node {
+                node.context.audit.stop_writer();
+                node.context.replica.store().stop_writer();
+            }
+            drop(stopping);
+        });
+        if stopped.recv_timeout(self.stop_timeout) == Err(mpsc::RecvTimeoutError::Timeout) {
+            tracing::warn!("the node's folder stays locked until a write to its disk has returned");
+        }
     }
 }
 
@@ -75,5 +93,5 @@ fn half_the_cores() -> usize {
 
 /// Limit for a write to the disk that has begun.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
-/// The process goes on, so a snapshot or a backup that has begun would keep the folder locked.
+/// The process goes on, and may start the node again.
 const EMBEDDED_STOP_TIMEOUT: Duration = Duration::from_secs(60);

@@ -21,7 +21,11 @@ use holdfast_proto::{
         lock_server::LockServer, secrets_server::SecretsServer, watch_server::WatchServer,
     },
 };
-use tonic::{server::NamedService, service::RoutesBuilder, transport::Server};
+use tonic::{
+    server::NamedService,
+    service::{Routes, RoutesBuilder},
+    transport::Server,
+};
 use tonic_health::{ServingStatus, server::HealthReporter};
 
 use super::connection::Connection;
@@ -33,6 +37,14 @@ use crate::api::{
 pub(super) struct Serving {
     health: HealthReporter,
     running: Running,
+    pub(super) api: Api,
+}
+
+/// All services, and the gate before them.
+#[derive(Clone)]
+pub(super) struct Api {
+    pub(super) gate: Gate<Native>,
+    pub(super) routes: Routes,
 }
 
 impl Serving {
@@ -47,13 +59,17 @@ impl Serving {
         for feature in &context.features {
             feature.serve(context, &mut routes);
         }
+        let api = Api {
+            gate: Gate::new(Native(context.clone()), context.clone()),
+            routes: routes.routes().prepare(),
+        };
         let router = Server::builder()
-            .layer(Gate::new(Native(context.clone()), context.clone()))
+            .layer(api.gate.clone())
             .http2_keepalive_interval(Some(KEEP_ALIVE))
             .http2_keepalive_timeout(Some(PING_TIMEOUT))
             .http2_max_pending_accept_reset_streams(Some(CANCELLED_STREAMS))
             .max_concurrent_streams(Some(STREAMS_PER_CONNECTION))
-            .add_routes(routes.routes());
+            .add_routes(api.routes.clone());
         let services = if context.is_witness {
             &WITNESS_SERVICES[..]
         } else {
@@ -63,7 +79,11 @@ impl Serving {
         let running = Running::begin("the services", |stopped| {
             router.serve_with_incoming_shutdown(connections, stopped)
         });
-        Self { health, running }
+        Self {
+            health,
+            running,
+            api,
+        }
     }
 
     /// Reports all services as not serving, so that clients use other nodes.

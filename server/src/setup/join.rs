@@ -9,6 +9,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use futures::future::BoxFuture;
 use futures::future::join_all;
 use holdfast_core::COMMANDS_VERSION;
 use holdfast_kernel::{
@@ -100,56 +101,65 @@ pub enum JoinError {
 
 /// Joins the cluster, and writes the folder of the new node.
 pub async fn join(options: &JoinOptions, now: SystemTime) -> Result<NodeDir, JoinError> {
-    let unfinished = UnfinishedDir::begin(&options.dir, Maker::Join)?;
-    let token = &options.token;
-    let advertise = options
-        .advertise
-        .clone()
-        .unwrap_or_else(|| options.listen.clone());
-    let mut configuration = NodeConfiguration::new(
-        token.cluster_id(),
-        "",
-        options.name.clone(),
-        NodeId(0),
-        &options.listen,
-    );
-    configuration.advertise.clone_from(&advertise);
-    configuration.http.clone_from(&options.http);
-    configuration.etcd.clone_from(&options.etcd);
-    configuration.key_protector = options.key_protector;
-    unfinished.check(&configuration)?;
-    let request = v1::JoinRequest {
-        request: Some(unfinished.request(token).into()),
-        token: token.reveal().to_string(),
-        name: options.name.to_string(),
-        address: advertise,
-        certificate_request: unfinished.key().certificate_request()?.into(),
-        node_time_ms: millis(now),
-        commands_version: COMMANDS_VERSION,
-    };
-    let admitted = ask(options, request).await?;
-    let answer = admitted.answer;
-    let admission = Admission::parse(&answer, token, &admitted.authority, &options.name)?;
-    if admission.public_key != *unfinished.key().public_key().der() {
-        return Err(JoinError::Answer(
-            "the certificate is for another key".to_owned(),
-        ));
-    }
-    configuration.id = NodeId(answer.id);
-    configuration.witness = answer.role() == v1::Role::Witness;
-    if configuration.witness && configuration.etcd.take().is_some() {
-        tracing::warn!("a witness serves no clients, so the etcd API is disabled");
-    }
-    configuration.cluster_name = token.cluster_id().chars().take(8).collect();
-    let certificates = IssuedCertificates {
-        authority: &admitted.authority,
-        authority_key: admission.authority.as_ref().map(CertificateAuthority::key),
-        certificate: &admission.certificate,
-    };
-    if !answer.generation.is_empty() {
-        write_generation(&unfinished.data()?, &answer.generation)?;
-    }
-    Ok(unfinished.finish(configuration, &certificates)?)
+    join_cluster(options, now).await
+}
+
+fn join_cluster(
+    options: &JoinOptions,
+    now: SystemTime,
+) -> BoxFuture<'_, Result<NodeDir, JoinError>> {
+    Box::pin(async move {
+        let unfinished = UnfinishedDir::begin(&options.dir, Maker::Join)?;
+        let token = &options.token;
+        let advertise = options
+            .advertise
+            .clone()
+            .unwrap_or_else(|| options.listen.clone());
+        let mut configuration = NodeConfiguration::new(
+            token.cluster_id(),
+            "",
+            options.name.clone(),
+            NodeId(0),
+            &options.listen,
+        );
+        configuration.advertise.clone_from(&advertise);
+        configuration.http.clone_from(&options.http);
+        configuration.etcd.clone_from(&options.etcd);
+        configuration.key_protector = options.key_protector;
+        unfinished.check(&configuration)?;
+        let request = v1::JoinRequest {
+            request: Some(unfinished.request(token).into()),
+            token: token.reveal().to_string(),
+            name: options.name.to_string(),
+            address: advertise,
+            certificate_request: unfinished.key().certificate_request()?.into(),
+            node_time_ms: millis(now),
+            commands_version: COMMANDS_VERSION,
+        };
+        let admitted = ask(options, request).await?;
+        let answer = admitted.answer;
+        let admission = Admission::parse(&answer, token, &admitted.authority, &options.name)?;
+        if admission.public_key != *unfinished.key().public_key().der() {
+            return Err(JoinError::Answer(
+                "the certificate is for another key".to_owned(),
+            ));
+        }
+        configuration.id = NodeId(answer.id);
+        configuration.witness = answer.role() == v1::Role::Witness;
+        if configuration.witness && configuration.etcd.take().is_some() {
+            tracing::warn!("a witness serves no clients, so the etcd API is disabled");
+        }
+        configuration.cluster_name = token.cluster_id().chars().take(8).collect();
+        let certificates = IssuedCertificates {
+            authority: &admitted.authority,
+            authority_key: admission.authority.as_ref().map(CertificateAuthority::key),
+            certificate: &admission.certificate,
+        };
+        if !answer.generation.is_empty() {
+            write_generation(&unfinished.data()?, &answer.generation)?;
+        }
+        Ok(unfinished.finish(configuration, &certificates)?)
+    })
 }
 
 struct Admitted {

@@ -10,6 +10,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use holdfast_disk::{Log, LogOptions, Store, StoreOptions};
 use holdfast_proto::{
     NodeId,
@@ -71,182 +72,188 @@ struct Inner {
 
 impl Replica {
     /// Opens the files, applies committed entries, and joins consensus.
-    pub async fn start(options: ReplicaOptions) -> Result<Self, StartError> {
-        let config = Arc::new(config(&options.timing)?);
-        let (log, store, meta) = open(options.dir.clone(), options.reserve_bytes).await?;
-        if !options.fresh && log.state().vote.is_none() {
-            return Err(StartError::Wiped { id: options.id });
-        }
-        let progress = Arc::new(Progress::new(
-            options.snapshot_after_bytes,
-            options.keep_log_bytes,
-        ));
-        let state_machine = StateMachine::new(store.clone(), progress.clone(), meta)
-            .map_err(|error| StartError::Open(Box::new(error)))?;
-        let replay = LogStore::new(log.clone());
-        store.replay_from(Box::new(move |range| replay.commands(range)));
-        let channels = Arc::new(Channels::new(options.dial.clone()));
-        let loss = LogLossDetector::open(options.dir.clone(), options.clock.clone())
-            .map_err(|error| StartError::Open(Box::new(error)))?;
-        let log_check = Arc::new(LogCheck::new(
-            options.id.0,
-            log.clone(),
-            progress.applied(),
-            loss,
-        ));
-        let mut log_store = LogStore::new(log.clone());
-        let suspicion = log_store.suspicion.clone();
-        // Consensus reports an unreadable vote.
-        if let Ok(Some(vote)) = log_store.read_vote().await {
-            suspicion.start(options.id.0, vote);
-        }
-        let network = Network {
-            channels: channels.clone(),
-            log_check: log_check.clone(),
-            suspicion: suspicion.clone(),
-            lease: options.timing.lease(),
-        };
-        let raft = Raft::new(options.id.0, config, network, log_store, state_machine)
-            .await
-            .map_err(|error| StartError::Consensus(error.to_string()))?;
+    pub fn start(options: ReplicaOptions) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(async move {
+            let config = Arc::new(config(&options.timing)?);
+            let (log, store, meta) = open(options.dir.clone(), options.reserve_bytes).await?;
+            if !options.fresh && log.state().vote.is_none() {
+                return Err(StartError::Wiped { id: options.id });
+            }
+            let progress = Arc::new(Progress::new(
+                options.snapshot_after_bytes,
+                options.keep_log_bytes,
+            ));
+            let state_machine = StateMachine::new(store.clone(), progress.clone(), meta)
+                .map_err(|error| StartError::Open(Box::new(error)))?;
+            let replay = LogStore::new(log.clone());
+            store.replay_from(Box::new(move |range| replay.commands(range)));
+            let channels = Arc::new(Channels::new(options.dial.clone()));
+            let loss = LogLossDetector::open(options.dir.clone(), options.clock.clone())
+                .map_err(|error| StartError::Open(Box::new(error)))?;
+            let log_check = Arc::new(LogCheck::new(
+                options.id.0,
+                log.clone(),
+                progress.applied(),
+                loss,
+            ));
+            let mut log_store = LogStore::new(log.clone());
+            let suspicion = log_store.suspicion.clone();
+            // Consensus reports an unreadable vote.
+            if let Ok(Some(vote)) = log_store.read_vote().await {
+                suspicion.start(options.id.0, vote);
+            }
+            let network = Network {
+                channels: channels.clone(),
+                log_check: log_check.clone(),
+                suspicion: suspicion.clone(),
+                lease: options.timing.lease(),
+            };
+            let raft = Raft::new(options.id.0, config, network, log_store, state_machine)
+                .await
+                .map_err(|error| StartError::Consensus(error.to_string()))?;
 
-        let mut tasks = JoinSet::new();
-        tasks.spawn(disk_space::report(log.clone()));
-        tasks.spawn(notify_watchers(store.clone(), progress.applied()));
-        let leadership = watch::Sender::new(Leadership::default());
-        let failure = watch::Sender::new(None);
-        let (server, following) = server_state::follow(raft.server_metrics());
-        tasks.spawn(following);
-        tasks.spawn(leadership::follow(
-            raft.clone(),
-            server.clone(),
-            progress.clone(),
-            suspicion.clone(),
-            leadership.clone(),
-            failure.clone(),
-        ));
-        let (forward, forwarder) = ForwardQueue::new(
-            channels.clone(),
-            leader_of(raft.clone(), log_check.clone()),
-            leadership.subscribe(),
-        );
-        tasks.spawn(forwarder);
-        let (barrier, local_reads, remote_reads) = Barrier::new(
-            options.id,
-            raft.clone(),
-            channels.clone(),
-            leader_of(raft.clone(), log_check.clone()),
-            leadership.subscribe(),
-        );
-        tasks.spawn(local_reads);
-        tasks.spawn(remote_reads);
-        let (snapshots, requests) = mpsc::channel(1);
-        let snapshot_task = SnapshotTask {
-            raft: raft.clone(),
-            progress: progress.clone(),
-            log: log.clone(),
-            after_bytes: options.snapshot_after_bytes,
-            requests,
-        };
-        tasks.spawn(snapshot_task.run());
-        tasks.spawn(
-            log_check
-                .clone()
-                .run(raft.clone(), channels.clone(), options.fresh),
-        );
-        let heartbeats = Heartbeats {
-            raft: raft.clone(),
-            store: store.clone(),
-            log: log.clone(),
-            log_check: log_check.clone(),
-            interval: options.timing.heartbeat(),
-        };
-        tasks.spawn(heartbeats.run(server.clone()));
-        let detector = FailureDetector {
-            raft: raft.clone(),
-            channels: channels.clone(),
-            suspicion: suspicion.clone(),
-            timing: options.timing,
-            ping_due: Arc::default(),
-        };
-        tasks.spawn(detector.clone().run());
-        let elections = Elections {
-            raft: raft.clone(),
-            store: store.clone(),
-            log: log.clone(),
-            channels,
-            suspicion,
-            log_check: log_check.clone(),
-        };
-        tasks.spawn(elections.clone().run(server));
-        let (batcher, batching) = ProposalBatcher::new({
-            let raft = raft.clone();
-            move |record, responder| {
+            let mut tasks = JoinSet::new();
+            tasks.spawn(disk_space::report(log.clone()));
+            tasks.spawn(notify_watchers(store.clone(), progress.applied()));
+            let leadership = watch::Sender::new(Leadership::default());
+            let failure = watch::Sender::new(None);
+            let (server, following) = server_state::follow(raft.server_metrics());
+            tasks.spawn(following);
+            tasks.spawn(leadership::follow(
+                raft.clone(),
+                server.clone(),
+                progress.clone(),
+                suspicion.clone(),
+                leadership.clone(),
+                failure.clone(),
+            ));
+            let (forward, forwarder) = ForwardQueue::new(
+                channels.clone(),
+                leader_of(raft.clone(), log_check.clone()),
+                leadership.subscribe(),
+            );
+            tasks.spawn(forwarder);
+            let (barrier, local_reads, remote_reads) = Barrier::new(
+                options.id,
+                raft.clone(),
+                channels.clone(),
+                leader_of(raft.clone(), log_check.clone()),
+                leadership.subscribe(),
+            );
+            tasks.spawn(local_reads);
+            tasks.spawn(remote_reads);
+            let (snapshots, requests) = mpsc::channel(1);
+            let snapshot_task = SnapshotTask {
+                raft: raft.clone(),
+                progress: progress.clone(),
+                log: log.clone(),
+                after_bytes: options.snapshot_after_bytes,
+                requests,
+            };
+            tasks.spawn(snapshot_task.run());
+            tasks.spawn(
+                log_check
+                    .clone()
+                    .run(raft.clone(), channels.clone(), options.fresh),
+            );
+            let heartbeats = Heartbeats {
+                raft: raft.clone(),
+                store: store.clone(),
+                log: log.clone(),
+                log_check: log_check.clone(),
+                interval: options.timing.heartbeat(),
+            };
+            tasks.spawn(heartbeats.run(server.clone()));
+            let detector = FailureDetector {
+                raft: raft.clone(),
+                channels: channels.clone(),
+                suspicion: suspicion.clone(),
+                timing: options.timing,
+                ping_due: Arc::default(),
+            };
+            tasks.spawn(detector.clone().run());
+            let elections = Elections {
+                raft: raft.clone(),
+                store: store.clone(),
+                log: log.clone(),
+                channels,
+                suspicion,
+                log_check: log_check.clone(),
+            };
+            tasks.spawn(elections.clone().run(server));
+            let (batcher, batching) = ProposalBatcher::new({
                 let raft = raft.clone();
-                async move {
-                    // If consensus has stopped, it drops the responder, which then answers.
-                    if let Err(fatal) = raft.client_write_ff(record, Some(responder)).await {
-                        tracing::debug!("a proposal failed because consensus has stopped: {fatal}");
+                move |record, responder| {
+                    let raft = raft.clone();
+                    async move {
+                        // If consensus has stopped, it drops the responder, which then answers.
+                        if let Err(fatal) = raft.client_write_ff(record, Some(responder)).await {
+                            tracing::debug!(
+                                "a proposal failed because consensus has stopped: {fatal}"
+                            );
+                        }
                     }
                 }
-            }
-        });
-        tasks.spawn(batching);
-        let proposer = Proposer {
-            id: options.id,
-            local: Local {
-                batcher,
-                log: log.clone(),
-                clock: options.clock,
-                store: store.clone(),
+            });
+            tasks.spawn(batching);
+            let proposer = Proposer {
+                id: options.id,
+                local: Local {
+                    batcher,
+                    log: log.clone(),
+                    clock: options.clock,
+                    store: store.clone(),
+                    raft: raft.clone(),
+                    disks: log_check.disks.clone(),
+                },
+                forward,
+                leadership: leadership.subscribe(),
+                failure: failure.subscribe(),
+                started: AtomicU64::new(0),
+                applied: AtomicU64::new(0),
+            };
+            let service = PeerService {
                 raft: raft.clone(),
-                disks: log_check.disks.clone(),
-            },
-            forward,
-            leadership: leadership.subscribe(),
-            failure: failure.subscribe(),
-            started: AtomicU64::new(0),
-            applied: AtomicU64::new(0),
-        };
-        let service = PeerService {
-            raft: raft.clone(),
-            local: proposer.local.clone(),
-            barrier: barrier.clone(),
-            store: store.clone(),
-            detector,
-            elections,
-            log_check,
-            failure: failure.subscribe(),
-        };
-        Ok(Self(Arc::new(Inner {
-            id: options.id,
-            raft,
-            store,
-            log,
-            progress,
-            proposer,
-            barrier,
-            snapshots,
-            leadership,
-            failure,
-            service,
-            tasks: Mutex::new(tasks),
-        })))
+                local: proposer.local.clone(),
+                barrier: barrier.clone(),
+                store: store.clone(),
+                detector,
+                elections,
+                log_check,
+                failure: failure.subscribe(),
+            };
+            Ok(Self(Arc::new(Inner {
+                id: options.id,
+                raft,
+                store,
+                log,
+                progress,
+                proposer,
+                barrier,
+                snapshots,
+                leadership,
+                failure,
+                service,
+                tasks: Mutex::new(tasks),
+            })))
+        })
     }
 
     /// Creates a cluster with this node as its only member.
-    pub async fn initialize(&self, member: PeerNode) -> Result<(), InitializeError> {
-        let members = BTreeMap::from([(member.id.0, member.info())]);
-        self.0
-            .raft
-            .initialize(members)
-            .await
-            .map_err(|error| match error {
-                types::InitializeError::APIError(_) => InitializeError::AlreadyInitialized,
-                types::InitializeError::Fatal(fatal) => InitializeError::Stopped {
-                    why: fatal.to_string(),
-                },
-            })
+    pub fn initialize(&self, member: PeerNode) -> BoxFuture<'_, Result<(), InitializeError>> {
+        Box::pin(async move {
+            let members = BTreeMap::from([(member.id.0, member.info())]);
+            self.0
+                .raft
+                .initialize(members)
+                .await
+                .map_err(|error| match error {
+                    types::InitializeError::APIError(_) => InitializeError::AlreadyInitialized,
+                    types::InitializeError::Fatal(fatal) => InitializeError::Stopped {
+                        why: fatal.to_string(),
+                    },
+                })
+        })
     }
 
     /// Whether this node belongs to a cluster.
@@ -410,18 +417,20 @@ impl Replica {
     }
 
     /// Leaves consensus and closes the files cleanly. Pending proposals end as *unknown*.
-    pub async fn shutdown(&self) {
-        leadership::stop(
-            &self.0.leadership,
-            &self.0.failure,
-            "the replica was shut down",
-        );
-        // An error means that the task was cancelled, which is fine.
-        drop(self.0.raft.shutdown().await);
-        let mut tasks = std::mem::take(&mut *self.0.tasks.lock());
-        tasks.shutdown().await;
-        let store = self.0.store.clone();
-        drop(spawn_blocking(move || store.close()).await);
+    pub fn shutdown(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            leadership::stop(
+                &self.0.leadership,
+                &self.0.failure,
+                "the replica was shut down",
+            );
+            // An error means that the task was cancelled, which is fine.
+            drop(self.0.raft.shutdown().await);
+            let mut tasks = std::mem::take(&mut *self.0.tasks.lock());
+            tasks.shutdown().await;
+            let store = self.0.store.clone();
+            drop(spawn_blocking(move || store.close()).await);
+        })
     }
 
     pub(crate) fn raft(&self) -> &Raft {

@@ -4,6 +4,7 @@
 
 use std::{io, path::Path, sync::Arc, time::Duration};
 
+use futures::future::BoxFuture;
 use futures::stream;
 use holdfast_core::State;
 use holdfast_disk::{HistoryStatus, SnapshotJob, Store};
@@ -32,36 +33,39 @@ pub struct Salvaged {
 
 impl Salvaged {
     /// Applies the log in `dir` to its snapshot. The folder must be a copy: its replica cannot start afterwards.
-    pub async fn open(dir: &Path, id: NodeId) -> Result<Self, StartError> {
-        let failed = |error: io::Error| StartError::Open(Box::new(error));
-        let (log, store, meta) = open(dir.to_owned(), 0).await?;
-        let state = log.state();
-        let vote = state.vote.ok_or(StartError::Wiped { id })?;
-        let vote = prost::Message::decode(vote).map_err(|error| failed(error.into()))?;
-        let vote = vote_from_wire(Some(vote)).map_err(|error| failed(error.into()))?;
-        let (log, progress) = (LogStore::new(log), Progress::new(u64::MAX, 0));
-        let replay = log.clone();
-        store.replay_from(Box::new(move |range| replay.commands(range)));
-        let mut this = Self {
-            machine: StateMachine::new(store.clone(), Arc::new(progress), meta).map_err(failed)?,
-            store,
-            last: None,
-            members: Membership::default(),
-            term: vote.leader_id.term,
-        };
-        let (snapshot, _) = this.machine.applied_state().await.map_err(failed)?;
-        let next = |index: Option<u64>| index.map_or(0, |index| index + 1);
-        let indexes = next(snapshot.map(|id| id.index))..next(state.last.map(|id| id.index));
-        // Until a received snapshot has replaced it, the log may hold entries of a deposed leader.
-        let entries = log.entries(indexes).filter_map(|entry| match entry {
-            Ok(entry) if Some(entry.log_id) <= snapshot => None,
-            entry => Some(entry.map(|entry| (entry, None))),
-        });
-        let applying = this.machine.apply(stream::iter(entries));
-        applying.await.map_err(failed)?;
-        let (last, members) = this.machine.applied_state().await.map_err(failed)?;
-        (this.last, this.members) = (last, members.membership().clone());
-        Ok(this)
+    pub fn open(dir: &Path, id: NodeId) -> BoxFuture<'_, Result<Self, StartError>> {
+        Box::pin(async move {
+            let failed = |error: io::Error| StartError::Open(Box::new(error));
+            let (log, store, meta) = open(dir.to_owned(), 0).await?;
+            let state = log.state();
+            let vote = state.vote.ok_or(StartError::Wiped { id })?;
+            let vote = prost::Message::decode(vote).map_err(|error| failed(error.into()))?;
+            let vote = vote_from_wire(Some(vote)).map_err(|error| failed(error.into()))?;
+            let (log, progress) = (LogStore::new(log), Progress::new(u64::MAX, 0));
+            let replay = log.clone();
+            store.replay_from(Box::new(move |range| replay.commands(range)));
+            let mut this = Self {
+                machine: StateMachine::new(store.clone(), Arc::new(progress), meta)
+                    .map_err(failed)?,
+                store,
+                last: None,
+                members: Membership::default(),
+                term: vote.leader_id.term,
+            };
+            let (snapshot, _) = this.machine.applied_state().await.map_err(failed)?;
+            let next = |index: Option<u64>| index.map_or(0, |index| index + 1);
+            let indexes = next(snapshot.map(|id| id.index))..next(state.last.map(|id| id.index));
+            // Until a received snapshot has replaced it, the log may hold entries of a deposed leader.
+            let entries = log.entries(indexes).filter_map(|entry| match entry {
+                Ok(entry) if Some(entry.log_id) <= snapshot => None,
+                entry => Some(entry.map(|entry| (entry, None))),
+            });
+            let applying = this.machine.apply(stream::iter(entries));
+            applying.await.map_err(failed)?;
+            let (last, members) = this.machine.applied_state().await.map_err(failed)?;
+            (this.last, this.members) = (last, members.membership().clone());
+            Ok(this)
+        })
     }
 
     /// The state after the last entry.

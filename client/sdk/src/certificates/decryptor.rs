@@ -2,6 +2,7 @@
 
 use std::{fmt, sync::Arc, time::Duration};
 
+use futures::future::BoxFuture;
 use holdfast_model::{certificate::is_private_key, lost_key::KeyId};
 use tokio::task::JoinSet;
 
@@ -85,37 +86,48 @@ impl CertificatesClient {
 
 impl CertificateLoader<CertificateDecryptor> {
     /// Loads the private keys. Fails if the cluster has no usable ones and the cache neither.
-    pub async fn open(mut self) -> Result<CertificateDecryptor, CertificateLoadError> {
-        self.source.usage = Usage::Decrypts;
-        let (source, name) = (&self.source, self.source.name.clone());
-        let (folder, cache_key) = (source.cache.clone(), source.cache_key.clone());
-        let versions = |state: &MirrorSnapshot| held_versions(&name, state);
-        let mut keys =
-            HeldKeys::before_mirror(&source.client, folder, cache_key, &source.prefix, versions)
-                .await;
-        let live = match Live::open(source.clone(), Arc::new(build)).await {
-            // The cluster may have lost the whole certificate.
-            Err(missing @ CertificateLoadError::Missing { .. }) => {
-                keys.remember(Vec::new()).await;
-                keys.review(true).await;
-                if keys.absent().is_empty() {
-                    return Err(missing);
+    pub async fn open(self) -> Result<CertificateDecryptor, CertificateLoadError> {
+        self.load().await
+    }
+
+    fn load(mut self) -> BoxFuture<'static, Result<CertificateDecryptor, CertificateLoadError>> {
+        Box::pin(async move {
+            self.source.usage = Usage::Decrypts;
+            let (source, name) = (&self.source, self.source.name.clone());
+            let (folder, cache_key) = (source.cache.clone(), source.cache_key.clone());
+            let versions = |state: &MirrorSnapshot| held_versions(&name, state);
+            let mut keys = HeldKeys::before_mirror(
+                &source.client,
+                folder,
+                cache_key,
+                &source.prefix,
+                versions,
+            )
+            .await;
+            let live = match Live::open(source.clone(), Arc::new(build)).await {
+                // The cluster may have lost the whole certificate.
+                Err(missing @ CertificateLoadError::Missing { .. }) => {
+                    keys.remember(Vec::new()).await;
+                    keys.review(true).await;
+                    if keys.absent().is_empty() {
+                        return Err(missing);
+                    }
+                    Live::open(source.clone(), Arc::new(build_or_empty)).await?
                 }
-                Live::open(source.clone(), Arc::new(build_or_empty)).await?
-            }
-            opened => opened?,
-        };
-        let mirror = live.mirror().clone();
-        keys.remember(versions(&mirror.snapshot())).await;
-        keys.review_at_start(&mirror).await;
-        let (held, mut task) = (keys.shared(), JoinSet::new());
-        task.spawn(hold(name.clone(), mirror, keys));
-        Ok(CertificateDecryptor {
-            certificates: source.client.certificates(),
-            name,
-            live: Arc::new(live),
-            held,
-            _task: Arc::new(task),
+                opened => opened?,
+            };
+            let mirror = live.mirror().clone();
+            keys.remember(versions(&mirror.snapshot())).await;
+            keys.review_at_start(&mirror).await;
+            let (held, mut task) = (keys.shared(), JoinSet::new());
+            task.spawn(hold(name.clone(), mirror, keys));
+            Ok(CertificateDecryptor {
+                certificates: source.client.certificates(),
+                name,
+                live: Arc::new(live),
+                held,
+                _task: Arc::new(task),
+            })
         })
     }
 }

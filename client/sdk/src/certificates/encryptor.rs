@@ -2,6 +2,7 @@
 
 use std::{fmt, sync::Arc, time::Duration};
 
+use futures::future::BoxFuture;
 use holdfast_model::lost_key::KeyId;
 use tokio::task::JoinSet;
 
@@ -58,42 +59,48 @@ impl CertificatesClient {
 impl CertificateLoader<CertificateEncryptor> {
     /// Loads the certificate. Fails if it is missing or not for encryption, or if neither a server nor the cache has it.
     pub async fn open(self) -> Result<CertificateEncryptor, CertificateLoadError> {
-        let certificates = self.source.client.certificates();
-        let name = self.source.name.clone();
-        let source = &self.source;
-        let mut keys = HeldKeys::without_secrets(
-            &source.client,
-            source.cache.clone(),
-            source.cache_key.clone(),
-            &source.prefix,
-            &name.prefix(),
-        )
-        .await;
-        let marks = keys.marks().clone();
-        let live = Live::open(self.source, Arc::new(build)).await?;
-        // Also if the start fails, because the cluster may have lost the whole certificate.
-        remember(&name, live.mirror(), &mut keys).await;
-        keys.review_at_start(live.mirror()).await;
-        let trial = live.load().value.as_ref().map(|it| it.seal(&[]));
-        match trial {
-            None => Err(CertificateLoadError::Missing { name }),
-            // The service can do its other work until the renewal arrives.
-            Some(Ok(_) | Err(EnvelopeError::Certificate(CertificateError::Expired { .. }))) => {
-                let mut task = JoinSet::new();
-                task.spawn(hold(name.clone(), live.mirror().clone(), keys));
-                Ok(CertificateEncryptor {
-                    certificates,
+        self.load().await
+    }
+
+    fn load(self) -> BoxFuture<'static, Result<CertificateEncryptor, CertificateLoadError>> {
+        Box::pin(async move {
+            let certificates = self.source.client.certificates();
+            let name = self.source.name.clone();
+            let source = &self.source;
+            let mut keys = HeldKeys::without_secrets(
+                &source.client,
+                source.cache.clone(),
+                source.cache_key.clone(),
+                &source.prefix,
+                &name.prefix(),
+            )
+            .await;
+            let marks = keys.marks().clone();
+            let live = Live::open(self.source, Arc::new(build)).await?;
+            // Also if the start fails, because the cluster may have lost the whole certificate.
+            remember(&name, live.mirror(), &mut keys).await;
+            keys.review_at_start(live.mirror()).await;
+            let trial = live.load().value.as_ref().map(|it| it.seal(&[]));
+            match trial {
+                None => Err(CertificateLoadError::Missing { name }),
+                // The service can do its other work until the renewal arrives.
+                Some(Ok(_) | Err(EnvelopeError::Certificate(CertificateError::Expired { .. }))) => {
+                    let mut task = JoinSet::new();
+                    task.spawn(hold(name.clone(), live.mirror().clone(), keys));
+                    Ok(CertificateEncryptor {
+                        certificates,
+                        name,
+                        live: Arc::new(live),
+                        marks,
+                        _task: Arc::new(task),
+                    })
+                }
+                Some(Err(why)) => Err(CertificateLoadError::NotForEncryption {
                     name,
-                    live: Arc::new(live),
-                    marks,
-                    _task: Arc::new(task),
-                })
+                    why: why.to_string(),
+                }),
             }
-            Some(Err(why)) => Err(CertificateLoadError::NotForEncryption {
-                name,
-                why: why.to_string(),
-            }),
-        }
+        })
     }
 }
 

@@ -6,6 +6,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use futures::future::BoxFuture;
 use holdfast_proto::{Revision, Value};
 use rustls::{
     SignatureScheme,
@@ -80,20 +81,26 @@ impl Client {
 impl CertificateLoader<TlsCertificate> {
     /// Loads the certificate. Fails if the cluster has no usable version and the cache neither.
     pub async fn open(self) -> Result<TlsCertificate, CertificateLoadError> {
-        #[cfg(feature = "hsm")]
-        let module = self.security_module;
-        let build: BuildVersion<_> = Arc::new(move |name, state, in_use| {
-            let external = |uri: &KeyUri, chain: &CertificateChain| {
-                #[cfg(feature = "hsm")]
-                if let Some(module) = &module {
-                    return module.signing_key(uri, chain).map(|key| Arc::new(key) as _);
-                }
-                Err(no_module(uri, chain))
-            };
-            build(name, state, in_use, external)
-        });
-        let live = Live::open(self.source, build).await?;
-        Ok(TlsCertificate(Arc::new(live)))
+        self.load().await
+    }
+
+    fn load(self) -> BoxFuture<'static, Result<TlsCertificate, CertificateLoadError>> {
+        Box::pin(async move {
+            #[cfg(feature = "hsm")]
+            let module = self.security_module;
+            let build: BuildVersion<_> = Arc::new(move |name, state, in_use| {
+                let external = |uri: &KeyUri, chain: &CertificateChain| {
+                    #[cfg(feature = "hsm")]
+                    if let Some(module) = &module {
+                        return module.signing_key(uri, chain).map(|key| Arc::new(key) as _);
+                    }
+                    Err(no_module(uri, chain))
+                };
+                build(name, state, in_use, external)
+            });
+            let live = Live::open(self.source, build).await?;
+            Ok(TlsCertificate(Arc::new(live)))
+        })
     }
 
     /// Uses this security module if the private key is in one.

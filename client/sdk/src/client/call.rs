@@ -36,6 +36,7 @@ use crate::{
     reason::{self, FailureClass, Reason, describe},
     transport::{
         attempt::Attempt,
+        carrier::RUNTIME_ENDED,
         header::HasHeader,
         node::{Needs, Node, Route},
         response_meta::{Origin, ResponseMeta},
@@ -79,6 +80,19 @@ pub(crate) struct CallResponse<T> {
     pub(crate) age: Duration,
     /// The start of the attempt that got this response.
     pub(crate) sent_at: Instant,
+}
+
+impl<T: HasHeader> CallResponse<T> {
+    /// Of a request that took no time.
+    pub(crate) fn immediate(message: T) -> Self {
+        let meta = ResponseMeta::of(message.header());
+        Self {
+            message,
+            origin: meta.origin,
+            age: meta.age,
+            sent_at: Instant::now(),
+        }
+    }
 }
 
 /// The response of any method.
@@ -135,7 +149,7 @@ impl Client {
             origin,
             age,
             sent_at,
-        } = self.make_attempts(call, &attempt).boxed().await?;
+        } = self.make_attempts(call, &attempt).await?;
         let message = (message as Box<dyn Any>).downcast();
         Ok(CallResponse {
             message: *message.expect("every attempt returns this type"),
@@ -145,110 +159,116 @@ impl Client {
         })
     }
 
-    /// Not generic, because a program would contain a copy for each of the methods.
-    async fn make_attempts<'a>(
-        &self,
+    /// Neither generic nor `async`, so that it is compiled once, and not for each method in each program.
+    fn make_attempts<'a: 'b, 'b>(
+        &'b self,
         call: Call,
-        attempt: &(dyn Fn(Attempt) -> Sending<'a> + Sync),
-    ) -> Result<CallResponse<Box<dyn Message>>, Failure> {
-        let nodes = self.nodes();
-        let (latency, min_hedge) = (nodes.latency(call.route), self.options().hedge_after);
-        let hedge_after = latency.hedge_after(min_hedge).min(call.attempt_timeout) + call.transfer;
-        let mut attempt_timeout = call.attempt_timeout.saturating_add(call.transfer);
-        let started = Instant::now();
-        let deadline = started + call.timeout;
-        let mut progress = Progress::new(started);
-        // At most two attempts run at once, pinned in place.
-        let (mut first, mut second) = (pin!(None), pin!(None));
-        let mut in_flight: [Option<AttemptInfo>; 2] = [None, None];
-        let mut next_attempt_at = Some(started);
-        let mut timer = pin!(tokio::time::sleep_until(deadline.into()));
+        attempt: &'b (dyn Fn(Attempt) -> Sending<'a> + Sync),
+    ) -> BoxFuture<'b, Result<CallResponse<Box<dyn Message>>, Failure>> {
+        Box::pin(async move {
+            let nodes = self.nodes();
+            let (latency, min_hedge) = (nodes.latency(call.route), self.options().hedge_after);
+            let hedge_after =
+                latency.hedge_after(min_hedge).min(call.attempt_timeout) + call.transfer;
+            let mut attempt_timeout = call.attempt_timeout.saturating_add(call.transfer);
+            let started = Instant::now();
+            let deadline = started + call.timeout;
+            let mut progress = Progress::new(started);
+            // At most two attempts run at once, pinned in place.
+            let (mut first, mut second) = (pin!(None), pin!(None));
+            let mut in_flight: [Option<AttemptInfo>; 2] = [None, None];
+            let mut next_attempt_at = Some(started);
+            let mut timer = pin!(tokio::time::sleep_until(deadline.into()));
 
-        loop {
-            let now = Instant::now();
-            if now >= deadline {
-                if progress.last.is_empty() {
-                    progress.last = nodes.unavailable_reason(started);
+            loop {
+                let now = Instant::now();
+                if now >= deadline {
+                    if progress.last.is_empty() {
+                        progress.last = nodes.unavailable_reason(started);
+                    }
+                    return Err(progress.give_up(in_flight.iter().any(Option::is_some)));
                 }
-                return Err(progress.give_up(in_flight.iter().any(Option::is_some)));
-            }
-            // Shortly before the deadline, the last failure says more than an attempt without a
-            // response.
-            if progress.failures > 0 && deadline - now < MIN_REMAINING {
-                next_attempt_at = None;
-            }
-            if next_attempt_at.is_some_and(|at| at <= now) {
-                // While two attempts run, `next_attempt_at` is `None`.
-                let other = in_flight.iter().flatten().next();
-                let node = match other {
-                    // The leader may refuse at once for as long as it believes that it leads.
-                    None if progress.failures > 0 => {
-                        self.within_budget(&call, &progress, None, || {
-                            nodes.pick(Route::Anywhere, call.needs, None)
-                        })
-                    }
-                    None if self.first_node.is_some() => self.first_node.clone(),
-                    None => nodes.pick(call.route, call.needs, None),
-                    Some(other) => {
-                        self.pick_second(&call, &progress, other, hedge_after, attempt_timeout)
-                    }
-                };
-                next_attempt_at = match (&node, other) {
-                    (Some(_), None) => call.hedge.then_some(now + hedge_after),
-                    (Some(_), Some(_)) => None,
-                    (None, _) => Some(now + ((now - started) / 16).clamp(MIN_RECHECK, MAX_RECHECK)),
-                };
-                if let Some(node) = node {
-                    progress.failed_at = None;
-                    let timeout = if call.hedge && other.is_none() {
-                        deadline - now
-                    } else {
-                        attempt_timeout.min(deadline - now)
+                // Shortly before the deadline, the last failure says more than an attempt without a
+                // response.
+                if progress.failures > 0 && deadline - now < MIN_REMAINING {
+                    next_attempt_at = None;
+                }
+                if next_attempt_at.is_some_and(|at| at <= now) {
+                    // While two attempts run, `next_attempt_at` is `None`.
+                    let other = in_flight.iter().flatten().next();
+                    let node = match other {
+                        // The leader may refuse at once for as long as it believes that it leads.
+                        None if progress.failures > 0 => {
+                            self.within_budget(&call, &progress, None, || {
+                                nodes.pick(Route::Anywhere, call.needs, None)
+                            })
+                        }
+                        None if self.first_node.is_some() => self.first_node.clone(),
+                        None => nodes.pick(call.route, call.needs, None),
+                        Some(other) => {
+                            self.pick_second(&call, &progress, other, hedge_after, attempt_timeout)
+                        }
                     };
-                    let sending = attempt(Attempt::new(&node, timeout));
-                    let info = AttemptInfo {
-                        node,
-                        started_at: now,
+                    next_attempt_at = match (&node, other) {
+                        (Some(_), None) => call.hedge.then_some(now + hedge_after),
+                        (Some(_), Some(_)) => None,
+                        (None, _) => {
+                            Some(now + ((now - started) / 16).clamp(MIN_RECHECK, MAX_RECHECK))
+                        }
                     };
-                    let running = run_attempt(info.clone(), timeout, call.hedge, sending);
-                    if in_flight[0].is_none() {
-                        first.set(Some(running));
-                        in_flight[0] = Some(info);
-                    } else {
-                        second.set(Some(running));
-                        in_flight[1] = Some(info);
+                    if let Some(node) = node {
+                        progress.failed_at = None;
+                        let timeout = if call.hedge && other.is_none() {
+                            deadline - now
+                        } else {
+                            attempt_timeout.min(deadline - now)
+                        };
+                        let sending = attempt(Attempt::new(&node, timeout));
+                        let info = AttemptInfo {
+                            node,
+                            started_at: now,
+                        };
+                        let running = run_attempt(info.clone(), timeout, call.hedge, sending);
+                        if in_flight[0].is_none() {
+                            first.set(Some(running));
+                            in_flight[0] = Some(info);
+                        } else {
+                            second.set(Some(running));
+                            in_flight[1] = Some(info);
+                        }
                     }
                 }
-            }
-            let wake = next_attempt_at.map_or(deadline, |at| at.min(deadline));
-            timer.as_mut().reset(wake.into());
+                let wake = next_attempt_at.map_or(deadline, |at| at.min(deadline));
+                timer.as_mut().reset(wake.into());
 
-            let (index, done) = tokio::select! {
-                biased;
-                done = first_done(first.as_mut(), second.as_mut()) => done,
-                () = &mut timer => continue,
-            };
-            in_flight[index] = None;
-            let info = done.info;
-            match done.result {
-                Ok(response) => {
-                    if call.hedge {
-                        latency.record(info.started_at.elapsed(), min_hedge);
+                let (index, done) = tokio::select! {
+                    biased;
+                    done = first_done(first.as_mut(), second.as_mut()) => done,
+                    () = &mut timer => continue,
+                };
+                in_flight[index] = None;
+                let info = done.info;
+                match done.result {
+                    Ok(response) => {
+                        if call.hedge {
+                            latency.record(info.started_at.elapsed(), min_hedge);
+                        }
+                        return Ok(self.complete(call.needs, &info, started, response));
                     }
-                    return Ok(self.complete(call.needs, &info, started, response));
-                }
-                Err(status) => {
-                    if is_timeout(&status) && info.started_at.elapsed() >= attempt_timeout {
-                        attempt_timeout = attempt_timeout.saturating_mul(2);
+                    Err(status) => {
+                        if is_timeout(&status) && info.started_at.elapsed() >= attempt_timeout {
+                            attempt_timeout = attempt_timeout.saturating_mul(2);
+                        }
+                        // What follows a hedge that was too slow is another hedge.
+                        let is_hedging =
+                            is_timeout(&status) && in_flight.iter().any(Option::is_some);
+                        progress.failed_at = (!is_hedging).then(Instant::now);
+                        self.record_failure(&mut progress, call.needs, &info, status)?;
+                        next_attempt_at = Some(Instant::now() + progress.pause(nodes.len()));
                     }
-                    // What follows a hedge that was too slow is another hedge.
-                    let is_hedging = is_timeout(&status) && in_flight.iter().any(Option::is_some);
-                    progress.failed_at = (!is_hedging).then(Instant::now);
-                    self.record_failure(&mut progress, call.needs, &info, status)?;
-                    next_attempt_at = Some(Instant::now() + progress.pause(nodes.len()));
                 }
             }
-        }
+        })
     }
 
     /// Chooses the node for an attempt beside a running one. `None`: not yet.
@@ -353,10 +373,7 @@ impl Client {
         }
         match class {
             FailureClass::Final if progress.may_be_applied && is_about_trust(&status) => {}
-            // The store has dropped its record of the request, so the outcome cannot be determined.
-            FailureClass::Final
-                if progress.may_be_applied && Reason::of(&status) == Reason::RequestForgotten =>
-            {
+            FailureClass::Final if progress.may_be_applied && hides_outcome(&status) => {
                 return Err(Failure::Unknown {
                     waited: progress.started.elapsed(),
                     last: describe(&status),
@@ -455,6 +472,12 @@ pub(crate) fn is_about_trust(status: &Status) -> bool {
         status.code(),
         tonic::Code::Unauthenticated | tonic::Code::PermissionDenied
     )
+}
+
+/// Whether the outcome of an earlier attempt cannot be determined any more.
+fn hides_outcome(status: &Status) -> bool {
+    let reason = Reason::of(status);
+    reason == Reason::RequestForgotten || reason.as_str() == RUNTIME_ENDED
 }
 
 fn is_timeout(status: &Status) -> bool {

@@ -5,6 +5,7 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
+use futures::future::BoxFuture;
 use holdfast_pki::pem;
 use holdfast_proto::{Backoff, v1};
 
@@ -101,50 +102,54 @@ impl Client {
         }
     }
 
-    async fn attempt_renewal(&self, renewal: &Renewal) -> Result<(), String> {
-        let (offered, mut stored) = (renewal.offered.load(Relaxed), Ok(()));
-        if renewal.credentials.issuer.get().is_some() {
-            blocking(&renewal.credentials, |it| it.reissue(|_| true)).await??;
-            renewal.followed.fetch_max(offered, Relaxed);
-            return Ok(());
-        }
-        // The second call tells the cluster that the new certificate is stored.
-        for _ in 0..2 {
-            // Another process may have renewed the same files.
-            let in_use = blocking(&renewal.credentials, Credentials::reloaded).await?;
-            if !renewal.is_due() {
-                break;
-            }
-            let request = v1::IdentityRenewRequest {
-                stored: in_use.source != Source::Memory,
-            };
-            let response = self.call_as_is(self.write_call(), |attempt| {
-                let request = attempt.request(request);
-                async move { attempt.access().identity_renew(request).await }
-            });
-            let response = response
-                .await
-                .map_err(|failure| match WriteError::from(failure) {
-                    WriteError::Refused { message, .. } | WriteError::Denied { message } => message,
-                    error => error.to_string(),
-                });
-            let response = response?.message;
-            if response.certificate.is_empty() {
+    fn attempt_renewal<'a>(&'a self, renewal: &'a Renewal) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(async move {
+            let (offered, mut stored) = (renewal.offered.load(Relaxed), Ok(()));
+            if renewal.credentials.issuer.get().is_some() {
+                blocking(&renewal.credentials, |it| it.reissue(|_| true)).await??;
                 renewal.followed.fetch_max(offered, Relaxed);
-                break;
+                return Ok(());
             }
-            let [ca, cert] =
-                [response.authority, response.certificate].map(|der| pem("CERTIFICATE", &der));
-            stored = blocking(&renewal.credentials, move |it| {
-                it.renew(&in_use, &ca, &cert)
-            })
-            .await?;
-            tracing::info!("the certificate of this client was renewed");
-        }
-        match renewal.credentials.in_use().source {
-            Source::Fallback => Ok(()),
-            _ => stored.map_err(|error| error.to_string()),
-        }
+            // The second call tells the cluster that the new certificate is stored.
+            for _ in 0..2 {
+                // Another process may have renewed the same files.
+                let in_use = blocking(&renewal.credentials, Credentials::reloaded).await?;
+                if !renewal.is_due() {
+                    break;
+                }
+                let request = v1::IdentityRenewRequest {
+                    stored: in_use.source != Source::Memory,
+                };
+                let response = self.call_as_is(self.write_call(), |attempt| {
+                    let request = attempt.request(request);
+                    async move { attempt.access().identity_renew(request).await }
+                });
+                let response = response
+                    .await
+                    .map_err(|failure| match WriteError::from(failure) {
+                        WriteError::Refused { message, .. } | WriteError::Denied { message } => {
+                            message
+                        }
+                        error => error.to_string(),
+                    });
+                let response = response?.message;
+                if response.certificate.is_empty() {
+                    renewal.followed.fetch_max(offered, Relaxed);
+                    break;
+                }
+                let [ca, cert] =
+                    [response.authority, response.certificate].map(|der| pem("CERTIFICATE", &der));
+                stored = blocking(&renewal.credentials, move |it| {
+                    it.renew(&in_use, &ca, &cert)
+                })
+                .await?;
+                tracing::info!("the certificate of this client was renewed");
+            }
+            match renewal.credentials.in_use().source {
+                Source::Fallback => Ok(()),
+                _ => stored.map_err(|error| error.to_string()),
+            }
+        })
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::{fmt, path::PathBuf, sync::Arc, time::Duration};
 
+use futures::future::BoxFuture;
 use tokio::{sync::watch, task::JoinSet};
 
 use crate::{
@@ -154,71 +155,77 @@ impl KeptMirrorBuilder {
     /// Opens the mirror with the state of the cluster or the cache, according to the policy, and
     /// follows the cluster. Fails if there is neither.
     pub async fn open(self) -> Result<KeptMirror, KeptMirrorError> {
-        let Self {
-            client,
-            prefix,
-            options,
-            location,
-            start,
-            saves_every_state,
-            announcement,
-        } = self;
-        let cache = location.open(&client, &prefix).await;
-        let cache = Arc::new(cache.map_err(KeptMirrorError::Cache)?);
-        let saved = cache.load_with_endpoints(&client).await;
-        let status = Arc::new(watch::Sender::new(CacheStatus {
-            refused: match &saved {
-                Ok(_) | Err(CacheError::Missing) => None,
-                Err(refused) => Some(refused.to_string()),
-            },
-            ..CacheStatus::default()
-        }));
-        let mut source = MirrorSource {
-            client: &client,
-            prefix: &prefix,
-            options: &options,
-        };
-        let announcement = announcement.filter(|_| saved.is_err());
-        let started = start.start(&mut source, &client, &cache, saved).await?;
-        let Started { mirror, is_kept } = started;
-        if let Some((reporter, report)) = announcement
-            && mirror.is_confirmed()
-            && !mirror.view().is_empty()
-        {
-            reporter.announce(report).await;
-        }
-        let may_lack_secrets = client.skips_refused_secrets;
-        let mut tasks = JoinSet::new();
-        let (requests, pending_requests) = watch::channel(None);
-        let writer = CacheWriter {
-            serial: cache.newest(),
-            cache,
-            client,
-            mirror: mirror.clone(),
-            requests: pending_requests,
-            status: Arc::clone(&status),
-            // Only configurations have overrides.
-            administrators: watch::channel(None).1,
-        };
-        tasks.spawn(writer.run());
-        if saves_every_state {
-            tasks.spawn(cache_states(
-                mirror.clone(),
-                is_kept,
-                may_lack_secrets,
-                requests.clone(),
-            ));
-        }
-        let cache = Arc::new(CacheTasks {
-            _tasks: tasks,
-            queue: CacheQueue {
-                requests,
-                status,
-                contested: None,
-            },
-            from_cache: is_kept,
-        });
-        Ok(KeptMirror { mirror, cache })
+        self.load().await
+    }
+
+    fn load(self) -> BoxFuture<'static, Result<KeptMirror, KeptMirrorError>> {
+        Box::pin(async move {
+            let Self {
+                client,
+                prefix,
+                options,
+                location,
+                start,
+                saves_every_state,
+                announcement,
+            } = self;
+            let cache = location.open(&client, &prefix).await;
+            let cache = Arc::new(cache.map_err(KeptMirrorError::Cache)?);
+            let saved = cache.load_with_endpoints(&client).await;
+            let status = Arc::new(watch::Sender::new(CacheStatus {
+                refused: match &saved {
+                    Ok(_) | Err(CacheError::Missing) => None,
+                    Err(refused) => Some(refused.to_string()),
+                },
+                ..CacheStatus::default()
+            }));
+            let mut source = MirrorSource {
+                client: &client,
+                prefix: &prefix,
+                options: &options,
+            };
+            let announcement = announcement.filter(|_| saved.is_err());
+            let started = start.start(&mut source, &client, &cache, saved).await?;
+            let Started { mirror, is_kept } = started;
+            if let Some((reporter, report)) = announcement
+                && mirror.is_confirmed()
+                && !mirror.view().is_empty()
+            {
+                reporter.announce(report).await;
+            }
+            let may_lack_secrets = client.skips_refused_secrets;
+            let mut tasks = JoinSet::new();
+            let (requests, pending_requests) = watch::channel(None);
+            let writer = CacheWriter {
+                serial: cache.newest(),
+                cache,
+                client,
+                mirror: mirror.clone(),
+                requests: pending_requests,
+                status: Arc::clone(&status),
+                // Only configurations have overrides.
+                administrators: watch::channel(None).1,
+            };
+            tasks.spawn(writer.run());
+            if saves_every_state {
+                tasks.spawn(cache_states(
+                    mirror.clone(),
+                    is_kept,
+                    may_lack_secrets,
+                    requests.clone(),
+                ));
+            }
+            let cache = Arc::new(CacheTasks {
+                _tasks: tasks,
+                queue: CacheQueue {
+                    requests,
+                    status,
+                    contested: None,
+                },
+                from_cache: is_kept,
+            });
+            Ok(KeptMirror { mirror, cache })
+        })
     }
 }
 

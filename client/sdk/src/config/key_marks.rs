@@ -16,6 +16,7 @@ use std::{
     time::Duration,
 };
 
+use futures::future::BoxFuture;
 use holdfast_model::lost_key::KeyId;
 use holdfast_proto::v1;
 use holdfast_seal::transit::digest;
@@ -54,25 +55,27 @@ impl KeyMarks {
     }
 
     /// Marks a version. Only the first call writes. After an error, the mark ends with the process.
-    pub async fn set(&self, id: &KeyId) -> io::Result<()> {
-        let mut marks = self.client.key_marks().lock().await;
-        let mark = marks.entry(id.clone()).or_default();
-        mark.reported = 0;
-        let Some(folder) = &self.folder else {
-            return Ok(());
-        };
-        let file = folder.join(file_name(id, 0));
-        if !mark.files.contains(&file) {
-            on_disk(&file, create).await.map_err(|error| {
+    pub fn set<'a>(&'a self, id: &'a KeyId) -> BoxFuture<'a, io::Result<()>> {
+        Box::pin(async move {
+            let mut marks = self.client.key_marks().lock().await;
+            let mark = marks.entry(id.clone()).or_default();
+            mark.reported = 0;
+            let Some(folder) = &self.folder else {
+                return Ok(());
+            };
+            let file = folder.join(file_name(id, 0));
+            if !mark.files.contains(&file) {
+                on_disk(&file, create).await.map_err(|error| {
                 let message = format!(
                     "the cluster does not confirm {id}, and its use cannot be noted in {}: {error}; make that folder writable",
                     folder.display()
                 );
                 io::Error::new(error.kind(), message)
             })?;
-            mark.files.insert(file);
-        }
-        Ok(())
+                mark.files.insert(file);
+            }
+            Ok(())
+        })
     }
 
     /// Removes the mark of a version, if it has one.

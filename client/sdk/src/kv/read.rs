@@ -1,11 +1,13 @@
 //! Reads: one key, one page of a range, or a whole range at one revision.
 
+use futures::future::BoxFuture;
 use holdfast_proto::{Key, KeyRange, Revision, v1};
 
 use crate::{
     Client, Consistency, Found, Page, RangeOptions, ReadError, ReadOptions,
     client::HiddenRecords,
     client::call::CallResponse,
+    error::Failure,
     kv::entry::{InvalidResponse, entries},
     transport::node::Needs,
 };
@@ -87,10 +89,6 @@ impl Client {
         options: RangeOptions,
         without_count: bool,
     ) -> Result<Page, ReadError> {
-        let mut call = self.read_call();
-        if options.consistency == Consistency::Local {
-            call.needs = Needs::Node;
-        }
         let request = v1::RangeRequest {
             without_count,
             without_records: self.hides_records(),
@@ -107,23 +105,35 @@ impl Client {
             }
             .into(),
         };
-        let response = self
-            .call(call, |attempt| {
-                let request = &request;
-                async move {
-                    let answer = attempt.kv().range(attempt.request(request.clone())).await;
-                    if !is_too_new(&answer, request.without_records || without_count) {
-                        return answer;
-                    }
-                    let mut older = request.clone();
-                    older.without_records = false;
-                    older.without_any_records = false;
-                    older.without_count = false;
-                    attempt.kv().range(attempt.request(older)).await
-                }
-            })
-            .await?;
-        Ok(page(response)?)
+        if let Some(node) = self.in_process() {
+            // Otherwise a loop of local reads would never let other tasks run.
+            tokio::task::coop::consume_budget().await;
+            if let Some(message) = node.read_at_once(&request) {
+                return Ok(page(CallResponse::immediate(message))?);
+            }
+        }
+        Ok(page(self.request_page(&request).await?)?)
+    }
+
+    fn request_page<'a>(
+        &'a self,
+        request: &'a v1::RangeRequest,
+    ) -> BoxFuture<'a, Result<CallResponse<v1::RangeResponse>, Failure>> {
+        let mut call = self.read_call();
+        if request.consistency() == v1::Consistency::Local {
+            call.needs = Needs::Node;
+        }
+        Box::pin(self.call(call, move |attempt| async move {
+            let answer = attempt.kv().range(attempt.request(request.clone())).await;
+            if !is_too_new(&answer, request.without_records || request.without_count) {
+                return answer;
+            }
+            let mut older = request.clone();
+            older.without_records = false;
+            older.without_any_records = false;
+            older.without_count = false;
+            attempt.kv().range(attempt.request(older)).await
+        }))
     }
 
     /// Reads a whole range at one revision, page by page. `options.limit` is the page size.

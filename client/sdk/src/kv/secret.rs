@@ -13,6 +13,7 @@ mod recipe;
 use std::{collections::BTreeMap, fmt, time::Duration};
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use holdfast_model::{cluster_version::SECRET_TYPES, secret};
 use holdfast_proto::{Key, LeaseId, Revision, Value, limits, v1};
 use holdfast_seal::SecretType;
@@ -123,47 +124,57 @@ impl SecretsClient {
         K: TryInto<Key>,
         K::Error: fmt::Display,
     {
-        let key = write::parse_key(key)?;
-        let secret = secret.into();
-        let size = secret.expose().len();
-        if size > limits::VALUE_BYTES {
-            return Err(WriteError::Invalid {
-                message: format!(
-                    "the secret has {size} bytes; at most {} are allowed",
-                    limits::VALUE_BYTES
-                ),
-            });
-        }
-        if secret.secret_type() != SecretType::Untyped {
-            self.check_version("the type of a secret").await?;
-        }
-        let write = self.client.begin_write();
-        let request = v1::SecretPutRequest {
-            secret_type: secret.secret_type().to_wire(),
-            ignore_schemas: self.client.ignores_schemas,
-            request: Some(write.id().into()),
-            key: key.to_bytes(),
-            // All attempts share these bytes. They are wiped when the last reference is dropped.
-            plaintext: secret.into_bytes(),
-            lease: options.lease.map_or(0, LeaseId::get),
-            note: options.note,
-            expected: options.expected.map(crate::Expected::to_wire),
-        };
-        let response = self
-            .client
-            .call(
-                self.client.write_call().carrying(request.encoded_len()),
-                |attempt| {
-                    let request = attempt.request(request.clone());
-                    async move { attempt.secrets().put(request).await }
-                },
-            )
+        self.put_secret(write::parse_key(key)?, secret.into(), options)
             .await
-            .map_err(|failure| conflict_or(failure, options.expected, || key.clone()))?
-            .message;
-        Ok(SecretWritten {
-            revision: Revision::new(response.revision).ok_or(InvalidResponse("revision"))?,
-            version: response.version,
+    }
+
+    fn put_secret(
+        &self,
+        key: Key,
+        secret: Secret,
+        options: SecretPutOptions,
+    ) -> BoxFuture<'_, Result<SecretWritten, WriteError>> {
+        Box::pin(async move {
+            let size = secret.expose().len();
+            if size > limits::VALUE_BYTES {
+                return Err(WriteError::Invalid {
+                    message: format!(
+                        "the secret has {size} bytes; at most {} are allowed",
+                        limits::VALUE_BYTES
+                    ),
+                });
+            }
+            if secret.secret_type() != SecretType::Untyped {
+                self.check_version("the type of a secret").await?;
+            }
+            let write = self.client.begin_write();
+            let request = v1::SecretPutRequest {
+                secret_type: secret.secret_type().to_wire(),
+                ignore_schemas: self.client.ignores_schemas,
+                request: Some(write.id().into()),
+                key: key.to_bytes(),
+                // All attempts share these bytes. They are wiped when the last reference is dropped.
+                plaintext: secret.into_bytes(),
+                lease: options.lease.map_or(0, LeaseId::get),
+                note: options.note,
+                expected: options.expected.map(crate::Expected::to_wire),
+            };
+            let response = self
+                .client
+                .call(
+                    self.client.write_call().carrying(request.encoded_len()),
+                    |attempt| {
+                        let request = attempt.request(request.clone());
+                        async move { attempt.secrets().put(request).await }
+                    },
+                )
+                .await
+                .map_err(|failure| conflict_or(failure, options.expected, || key.clone()))?
+                .message;
+            Ok(SecretWritten {
+                revision: Revision::new(response.revision).ok_or(InvalidResponse("revision"))?,
+                version: response.version,
+            })
         })
     }
 
@@ -274,65 +285,67 @@ impl SecretsClient {
 
     /// Refuses with [`Reason::TooLarge`] if a secret is not as small as expected. With `by_local_policy`, a node denies
     /// access without asking a quorum.
-    pub(crate) async fn reveal_sized(
-        &self,
-        key: &Key,
+    pub(crate) fn reveal_sized<'a>(
+        &'a self,
+        key: &'a Key,
         options: RevealOptions,
         size: SecretSize,
         by_local_policy: bool,
-    ) -> Result<Revealed, ReadError> {
-        let request = v1::RevealRequest {
-            key: key.to_bytes(),
-            revision: options.revision.map_or(0, Revision::get),
-            reason: options.reason,
-            reason_is_generated: false,
-            by_local_policy,
-            only_if_small: size == SecretSize::Small,
-            consistency: match options.consistency {
-                Consistency::Linearizable => v1::Consistency::Linearizable,
-                Consistency::Local => v1::Consistency::Local,
-            }
-            .into(),
-        };
-        let bytes = if size == SecretSize::Large {
-            limits::VALUE_BYTES
-        } else {
-            0
-        };
-        let mut call = self.client.read_call().carrying(bytes);
-        if options.consistency == Consistency::Local {
-            call.needs = Needs::Node;
-        }
-        let response = self
-            .client
-            .call(call, |attempt| {
-                let request = attempt.request(request.clone());
-                async move { attempt.secrets().reveal(request).await }
-            })
-            .await;
-        let response = response.map_err(|failure| match failure {
-            Failure::Refused(status)
-                if request.only_if_small && Reason::of(&status) == Reason::TooLarge =>
-            {
-                ReadError::Refused {
-                    reason: Reason::TooLarge,
-                    message: status.message().to_owned(),
+    ) -> BoxFuture<'a, Result<Revealed, ReadError>> {
+        Box::pin(async move {
+            let request = v1::RevealRequest {
+                key: key.to_bytes(),
+                revision: options.revision.map_or(0, Revision::get),
+                reason: options.reason,
+                reason_is_generated: false,
+                by_local_policy,
+                only_if_small: size == SecretSize::Small,
+                consistency: match options.consistency {
+                    Consistency::Linearizable => v1::Consistency::Linearizable,
+                    Consistency::Local => v1::Consistency::Local,
                 }
+                .into(),
+            };
+            let bytes = if size == SecretSize::Large {
+                limits::VALUE_BYTES
+            } else {
+                0
+            };
+            let mut call = self.client.read_call().carrying(bytes);
+            if options.consistency == Consistency::Local {
+                call.needs = Needs::Node;
             }
-            failure => failure.into(),
-        })?;
-        // First of all, so that the plaintext is wiped even if the rest is invalid.
-        let secret = into_secret(response.message.plaintext)
-            .with_type(SecretType::from_wire(response.message.secret_type));
-        let entry = response.message.entry.ok_or(InvalidResponse("entry"))?;
-        let mut entry = Entry::from_wire(entry)?;
-        entry.value = Some(Value::Sealed(Bytes::new()));
-        Ok(Revealed {
-            secret,
-            entry,
-            revision: response.message.header.unwrap_or_default().revision,
-            origin: response.origin,
-            age: response.age,
+            let response = self
+                .client
+                .call(call, |attempt| {
+                    let request = attempt.request(request.clone());
+                    async move { attempt.secrets().reveal(request).await }
+                })
+                .await;
+            let response = response.map_err(|failure| match failure {
+                Failure::Refused(status)
+                    if request.only_if_small && Reason::of(&status) == Reason::TooLarge =>
+                {
+                    ReadError::Refused {
+                        reason: Reason::TooLarge,
+                        message: status.message().to_owned(),
+                    }
+                }
+                failure => failure.into(),
+            })?;
+            // First of all, so that the plaintext is wiped even if the rest is invalid.
+            let secret = into_secret(response.message.plaintext)
+                .with_type(SecretType::from_wire(response.message.secret_type));
+            let entry = response.message.entry.ok_or(InvalidResponse("entry"))?;
+            let mut entry = Entry::from_wire(entry)?;
+            entry.value = Some(Value::Sealed(Bytes::new()));
+            Ok(Revealed {
+                secret,
+                entry,
+                revision: response.message.header.unwrap_or_default().revision,
+                origin: response.origin,
+                age: response.age,
+            })
         })
     }
 

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use futures::future::BoxFuture;
 use holdfast_proto::{Key, KeyRange, LeaseId, Revision, Value, v1};
 use prost::Message as _;
 
@@ -77,41 +78,50 @@ impl Client {
         K: TryInto<Key>,
         K::Error: fmt::Display,
     {
-        let key = parse_key(key)?;
-        let value = value.into();
-        check_value(&value)?;
-        let write = self.begin_write();
-        let request = v1::PutRequest {
-            request: Some(write.id().into()),
-            key: key.to_bytes(),
-            value: Some(value.into()),
-            lease: options.lease.map_or(0, LeaseId::get),
-            note: options.note,
-            expected: options.expected.map(Expected::to_wire),
-            previous: options.previous,
-            keep_value: false,
-            keep_lease: options.keep_lease,
-            replace_secret: options.replace_secret,
-            ignore_schemas: self.ignores_schemas,
-        };
-        let response = self
-            .call(
-                self.write_call().carrying(request.encoded_len()),
-                |attempt| {
-                    let request = attempt.request(request.clone());
-                    async move { attempt.kv().put(request).await }
-                },
-            )
-            .await
-            .map_err(|failure| conflict_or(failure, options.expected, || key.clone()))?;
-        Ok(Written {
-            revision: Revision::new(response.message.revision)
-                .ok_or(InvalidResponse("revision"))?,
-            previous: response
-                .message
-                .previous
-                .map(Entry::from_wire)
-                .transpose()?,
+        self.put_value(parse_key(key)?, value.into(), options).await
+    }
+
+    fn put_value(
+        &self,
+        key: Key,
+        value: Value,
+        options: PutOptions,
+    ) -> BoxFuture<'_, Result<Written, WriteError>> {
+        Box::pin(async move {
+            check_value(&value)?;
+            let write = self.begin_write();
+            let request = v1::PutRequest {
+                request: Some(write.id().into()),
+                key: key.to_bytes(),
+                value: Some(value.into()),
+                lease: options.lease.map_or(0, LeaseId::get),
+                note: options.note,
+                expected: options.expected.map(Expected::to_wire),
+                previous: options.previous,
+                keep_value: false,
+                keep_lease: options.keep_lease,
+                replace_secret: options.replace_secret,
+                ignore_schemas: self.ignores_schemas,
+            };
+            let response = self
+                .call(
+                    self.write_call().carrying(request.encoded_len()),
+                    |attempt| {
+                        let request = attempt.request(request.clone());
+                        async move { attempt.kv().put(request).await }
+                    },
+                )
+                .await
+                .map_err(|failure| conflict_or(failure, options.expected, || key.clone()))?;
+            Ok(Written {
+                revision: Revision::new(response.message.revision)
+                    .ok_or(InvalidResponse("revision"))?,
+                previous: response
+                    .message
+                    .previous
+                    .map(Entry::from_wire)
+                    .transpose()?,
+            })
         })
     }
 

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, fmt, path::PathBuf, sync::Arc, time::Duration};
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
+use futures::future::BoxFuture;
 use holdfast_model::{lost_key::KeyId, transit::parse_version};
 use holdfast_seal::{OsRandom, SecretBytes, SymmetricKey, transit};
 use parking_lot::Mutex;
@@ -93,58 +94,64 @@ impl TransitLoader {
 
     /// Begins to follow the key, which need not exist yet.
     pub async fn open(self) -> Result<TransitKey, TransitError> {
-        let (client, prefix) = (self.client, self.name.prefix());
-        let versions = |state: &MirrorSnapshot| report::versions(&self.name, state);
-        let keys =
-            HeldKeys::before_mirror(&client, self.cache.clone(), None, &prefix, versions).await;
-        let reporter = self.instance.map(|instance| client.reporter(instance));
-        let has_nothing = Report::applied(Subject::config(&prefix), 0);
-        let (mirror, kept) = match self.cache {
-            Some(folder) => {
-                let kept = client
-                    .kept_mirror(prefix.clone(), folder)
-                    .reveal(self.reason)
-                    .announcing(reporter.clone().map(|reporter| (reporter, has_nothing)))
-                    .start(self.start);
-                let kept = kept.open().await?;
-                (kept.mirror().clone(), Some(kept))
-            }
-            None => {
-                let options = MirrorOptions {
-                    reveal: Some(MirrorReveal {
-                        reason: self.reason,
-                    }),
-                    ..MirrorOptions::default()
-                };
-                (client.mirror_with(prefix.clone(), options).await?, None)
-            }
-        };
-        let held = keys.shared();
-        let marks = keys.marks().clone();
-        let uses = Uses::default();
-        let from_cache = kept.as_ref().filter(|kept| kept.is_kept());
-        let mut follower = report::Follower {
-            loaded: from_cache.map_or(0, |_| mirror.view().changed()),
-            complete: 0,
-            reporter,
-            name: self.name.clone(),
-            mirror: mirror.clone(),
-            kept,
-            uses: Arc::clone(&uses),
-            keys,
-        };
-        follower.start().await;
-        let mut tasks = JoinSet::new();
-        tasks.spawn(follower.run());
-        Ok(TransitKey {
-            client,
-            name: self.name,
-            mirror,
-            uses,
-            held,
-            marks,
-            derivation_context: Arc::default(),
-            _tasks: Arc::new(tasks),
+        self.load().await
+    }
+
+    fn load(self) -> BoxFuture<'static, Result<TransitKey, TransitError>> {
+        Box::pin(async move {
+            let (client, prefix) = (self.client, self.name.prefix());
+            let versions = |state: &MirrorSnapshot| report::versions(&self.name, state);
+            let keys =
+                HeldKeys::before_mirror(&client, self.cache.clone(), None, &prefix, versions).await;
+            let reporter = self.instance.map(|instance| client.reporter(instance));
+            let has_nothing = Report::applied(Subject::config(&prefix), 0);
+            let (mirror, kept) = match self.cache {
+                Some(folder) => {
+                    let kept = client
+                        .kept_mirror(prefix.clone(), folder)
+                        .reveal(self.reason)
+                        .announcing(reporter.clone().map(|reporter| (reporter, has_nothing)))
+                        .start(self.start);
+                    let kept = kept.open().await?;
+                    (kept.mirror().clone(), Some(kept))
+                }
+                None => {
+                    let options = MirrorOptions {
+                        reveal: Some(MirrorReveal {
+                            reason: self.reason,
+                        }),
+                        ..MirrorOptions::default()
+                    };
+                    (client.mirror_with(prefix.clone(), options).await?, None)
+                }
+            };
+            let held = keys.shared();
+            let marks = keys.marks().clone();
+            let uses = Uses::default();
+            let from_cache = kept.as_ref().filter(|kept| kept.is_kept());
+            let mut follower = report::Follower {
+                loaded: from_cache.map_or(0, |_| mirror.view().changed()),
+                complete: 0,
+                reporter,
+                name: self.name.clone(),
+                mirror: mirror.clone(),
+                kept,
+                uses: Arc::clone(&uses),
+                keys,
+            };
+            follower.start().await;
+            let mut tasks = JoinSet::new();
+            tasks.spawn(follower.run());
+            Ok(TransitKey {
+                client,
+                name: self.name,
+                mirror,
+                uses,
+                held,
+                marks,
+                derivation_context: Arc::default(),
+                _tasks: Arc::new(tasks),
+            })
         })
     }
 }
@@ -335,65 +342,75 @@ impl TransitKey {
     }
 
     /// The versions of a cluster that has lost the mirror's history. No new data may depend on one that only caches have.
-    async fn surviving(&self, known: &KeyVersions) -> Result<KeyVersions, TransitError> {
-        let cluster = self.newest(known.active).await?;
-        if cluster.versions.get(&cluster.active) == known.versions.get(&cluster.active) {
-            Ok(cluster)
-        } else {
-            Err(self.unavailable(cluster.active, self.mirror.problem().unwrap_or_default()))
-        }
+    fn surviving<'a>(
+        &'a self,
+        known: &'a KeyVersions,
+    ) -> BoxFuture<'a, Result<KeyVersions, TransitError>> {
+        Box::pin(async move {
+            let cluster = self.newest(known.active).await?;
+            if cluster.versions.get(&cluster.active) == known.versions.get(&cluster.active) {
+                Ok(cluster)
+            } else {
+                Err(self.unavailable(cluster.active, self.mirror.problem().unwrap_or_default()))
+            }
+        })
     }
 
     /// Asks the cluster, because the mirror does not suffice for a version.
-    async fn newest(&self, version: u32) -> Result<KeyVersions, TransitError> {
-        let reading = self
-            .client
-            .range_all(self.name.range(), RangeOptions::default());
-        let page = tokio::time::timeout(TIMEOUT, reading).await;
-        let page =
-            page.map_err(|_| self.unavailable(version, "no server answers".to_owned()))??;
-        let newest = KeyVersions::read(self.name.clone(), page.entries.iter().map(Entry::stored))?;
-        newest
-            .exists()
-            .then_some(newest)
-            .ok_or_else(|| TransitError::Missing(self.name.clone()))
+    fn newest(&self, version: u32) -> BoxFuture<'_, Result<KeyVersions, TransitError>> {
+        Box::pin(async move {
+            let reading = self
+                .client
+                .range_all(self.name.range(), RangeOptions::default());
+            let page = tokio::time::timeout(TIMEOUT, reading).await;
+            let page =
+                page.map_err(|_| self.unavailable(version, "no server answers".to_owned()))??;
+            let newest =
+                KeyVersions::read(self.name.clone(), page.entries.iter().map(Entry::stored))?;
+            newest
+                .exists()
+                .then_some(newest)
+                .ok_or_else(|| TransitError::Missing(self.name.clone()))
+        })
     }
 
-    async fn secret(&self, version: u32) -> Result<SymmetricKey, TransitError> {
-        self.check_allowed()?;
-        let key = self.name.version_key(version);
-        let find = || {
-            // If the cluster denies the key to this identity, its old copy must not be used.
-            let found = self
-                .mirror
-                .secret(key.as_bytes())
-                .filter(|found| found.is_newest && !self.mirror.is_denied())?;
-            SymmetricKey::from_slice(found.secret().expose())
-        };
-        if let Some(secret) = find() {
-            return Ok(secret);
-        }
-        let known = self.known()?;
-        let exists = known.versions.contains_key(&version)
-            || (version >= known.active
-                && self.newest(version).await?.versions.contains_key(&version));
-        if !exists {
-            return Err(TransitError::NoVersion {
-                name: self.name.clone(),
-                version,
-            });
-        }
-        let deadline = Instant::now() + TIMEOUT;
-        loop {
-            match (find(), self.mirror.problem()) {
-                (Some(secret), _) => return Ok(secret),
-                (None, Some(why)) => return Err(self.unavailable(version, why)),
-                (None, None) if Instant::now() > deadline => {
-                    return Err(self.unavailable(version, "the servers are slow".to_owned()));
-                }
-                (None, None) => tokio::time::sleep(POLL_INTERVAL).await,
+    fn secret(&self, version: u32) -> BoxFuture<'_, Result<SymmetricKey, TransitError>> {
+        Box::pin(async move {
+            self.check_allowed()?;
+            let key = self.name.version_key(version);
+            let find = || {
+                // If the cluster denies the key to this identity, its old copy must not be used.
+                let found = self
+                    .mirror
+                    .secret(key.as_bytes())
+                    .filter(|found| found.is_newest && !self.mirror.is_denied())?;
+                SymmetricKey::from_slice(found.secret().expose())
+            };
+            if let Some(secret) = find() {
+                return Ok(secret);
             }
-        }
+            let known = self.known()?;
+            let exists = known.versions.contains_key(&version)
+                || (version >= known.active
+                    && self.newest(version).await?.versions.contains_key(&version));
+            if !exists {
+                return Err(TransitError::NoVersion {
+                    name: self.name.clone(),
+                    version,
+                });
+            }
+            let deadline = Instant::now() + TIMEOUT;
+            loop {
+                match (find(), self.mirror.problem()) {
+                    (Some(secret), _) => return Ok(secret),
+                    (None, Some(why)) => return Err(self.unavailable(version, why)),
+                    (None, None) if Instant::now() > deadline => {
+                        return Err(self.unavailable(version, "the servers are slow".to_owned()));
+                    }
+                    (None, None) => tokio::time::sleep(POLL_INTERVAL).await,
+                }
+            }
+        })
     }
 
     fn unavailable(&self, version: u32, why: String) -> TransitError {

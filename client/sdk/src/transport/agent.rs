@@ -31,7 +31,7 @@ pub(crate) fn dial(socket: &Path, options: &ClientOptions) -> Result<ConnectionP
     let timeout = options.connect_timeout;
     Ok(ConnectionPool::new(
         options.connections_per_endpoint,
-        move |_| channel(&endpoint, Arc::clone(&socket), timeout),
+        move |_| channel(&endpoint, Arc::clone(&socket), timeout).into(),
     ))
 }
 

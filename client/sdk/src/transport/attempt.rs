@@ -4,9 +4,8 @@
 use std::{sync::Arc, time::Duration};
 
 use holdfast_proto::{limits, v1};
-use tonic::transport::Channel;
 
-use crate::transport::{generation::CheckedChannel, node::Node};
+use crate::transport::{carrier::Carrier, generation::CheckedChannel, node::Node};
 
 /// One attempt at one node. Until it is dropped, it counts as a call in progress on its connection.
 pub(crate) struct Attempt {
@@ -18,7 +17,7 @@ pub(crate) struct Attempt {
 enum Connection {
     /// An index into the node's pool.
     Shared(usize),
-    Isolated(Channel),
+    Isolated(Carrier),
 }
 
 impl Attempt {

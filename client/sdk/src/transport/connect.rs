@@ -22,13 +22,14 @@ use tokio::{
     sync::Mutex,
 };
 use tokio_rustls::{TlsConnector, client::TlsStream};
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Endpoint;
 
 use crate::{
     ConnectError,
     coalescing_writer::CoalescingWriter,
     options::ClientOptions,
     transport::{
+        carrier::Carrier,
         connection_pool::{ConnectionPool, Usage},
         credentials::Credentials,
         generation::{Generation, NodeGeneration, OUTDATED},
@@ -167,10 +168,10 @@ struct Connector {
 
 impl Connector {
     /// A channel that connects on first use, and closes a connection that is silent for `limit`.
-    fn channel(&self, endpoint: &Endpoint, usage: Usage, limit: Duration) -> Channel {
+    fn channel(&self, endpoint: &Endpoint, usage: Usage, limit: Duration) -> Carrier {
         let this = self.clone();
         let redial = Arc::new(Mutex::new(Redial::new(self.backoff.clone())));
-        endpoint.connect_with_connector_lazy(tower::service_fn(move |_: Uri| {
+        let connector = tower::service_fn(move |_: Uri| {
             let (this, redial) = (this.clone(), Arc::clone(&redial));
             async move {
                 let dial = || this.clone().handshake();
@@ -190,7 +191,8 @@ impl Connector {
                     generation: this.generation,
                 }))
             }
-        }))
+        });
+        endpoint.connect_with_connector_lazy(connector).into()
     }
 
     async fn handshake(self) -> io::Result<TlsStream<TcpStream>> {

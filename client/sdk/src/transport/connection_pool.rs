@@ -18,12 +18,13 @@ use std::sync::{
 
 use arc_swap::ArcSwap;
 use tokio::sync::Notify;
-use tonic::transport::Channel;
+
+use crate::transport::carrier::Carrier;
 
 /// All connections to one node.
 pub(crate) struct ConnectionPool {
     shared: Box<[PooledConnection]>,
-    connect: Box<dyn Fn(Usage) -> Channel + Send + Sync>,
+    connect: Box<dyn Fn(Usage) -> Carrier + Send + Sync>,
     /// Counts the changes of the client's credentials.
     changes: Arc<AtomicU64>,
     used: AtomicUsize,
@@ -39,7 +40,7 @@ pub(crate) enum Usage {
 
 struct PooledConnection {
     /// With the number of changes before it was created.
-    channel: ArcSwap<(u64, Channel)>,
+    channel: ArcSwap<(u64, Carrier)>,
     /// Calls in progress.
     calls: AtomicUsize,
 }
@@ -48,7 +49,7 @@ impl ConnectionPool {
     /// Up to `count` connections for calls, at least one. `connect` creates a channel that connects on first use.
     pub(crate) fn new(
         count: usize,
-        connect: impl Fn(Usage) -> Channel + Send + Sync + 'static,
+        connect: impl Fn(Usage) -> Carrier + Send + Sync + 'static,
     ) -> Self {
         let connection = |_| PooledConnection {
             channel: ArcSwap::from_pointee((0, connect(Usage::Shared))),
@@ -69,7 +70,7 @@ impl ConnectionPool {
     }
 
     /// A new connection for one stream.
-    pub(crate) fn isolated(&self) -> Channel {
+    pub(crate) fn isolated(&self) -> Carrier {
         (self.connect)(Usage::Isolated)
     }
 
@@ -107,7 +108,7 @@ impl ConnectionPool {
     pub(crate) async fn replace_if<F: Future<Output = bool>>(
         &self,
         index: usize,
-        test: impl FnOnce(Channel) -> F,
+        test: impl FnOnce(Carrier) -> F,
     ) -> bool {
         let changes = self.changes.load(Acquire);
         let new = (self.connect)(Usage::Shared);
@@ -125,7 +126,7 @@ impl ConnectionPool {
     }
 
     /// The channel of a connection.
-    pub(crate) fn channel(&self, index: usize) -> Channel {
+    pub(crate) fn channel(&self, index: usize) -> Carrier {
         let (slot, changes) = (&self.shared[index].channel, self.changes.load(Acquire));
         if slot.load().0 != changes {
             slot.store(Arc::new((changes, (self.connect)(Usage::Shared))));
@@ -145,7 +146,11 @@ mod tests {
 
     #[tokio::test]
     async fn calls_use_the_first_connection_until_it_is_busy_then_the_least_busy() {
-        let channel = |_| Endpoint::from_static("http://127.0.0.1:1").connect_lazy();
+        let channel = |_| {
+            Endpoint::from_static("http://127.0.0.1:1")
+                .connect_lazy()
+                .into()
+        };
         let pool = ConnectionPool::new(2, channel);
         for _ in 0..100 {
             assert_eq!(pool.acquire(), 0);

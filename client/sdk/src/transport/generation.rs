@@ -17,15 +17,14 @@ use std::{
 use arc_swap::ArcSwapOption;
 use holdfast_proto::generation::{PROOF, REVISION, SignedGeneration};
 use http::{HeaderMap, HeaderValue, Request, Response};
-use tonic::{
-    Code,
-    body::Body,
-    metadata::BinaryMetadataValue,
-    transport::{Channel, Error, channel::ResponseFuture},
-};
+use tonic::{Code, body::Body, metadata::BinaryMetadataValue, transport::Error};
 use tower::Service;
 
-use crate::{client::forward::refusal, reason::REASON};
+use crate::{
+    client::forward::refusal,
+    reason::REASON,
+    transport::carrier::{Carrier, Responding},
+};
 
 /// The latest generation that a client knows.
 #[derive(Default)]
@@ -51,12 +50,12 @@ pub(crate) struct NodeGeneration {
 /// A channel that accepts only the latest generation. Without a node it checks nothing: an agent does that itself.
 #[derive(Clone)]
 pub(crate) struct CheckedChannel {
-    pub(crate) channel: Channel,
+    pub(crate) channel: Carrier,
     pub(crate) node: Option<Arc<NodeGeneration>>,
 }
 
 pub(crate) struct CheckedResponse {
-    response: ResponseFuture,
+    response: Responding,
     node: Option<Arc<NodeGeneration>>,
 }
 

@@ -6,6 +6,7 @@
 pub(crate) mod agent;
 pub(crate) mod attempt;
 pub(crate) mod budget;
+pub(crate) mod carrier;
 pub(crate) mod circuit;
 pub(crate) mod connect;
 pub(crate) mod connection_pool;

@@ -22,7 +22,7 @@ use arc_swap::ArcSwap;
 use holdfast_proto::v1;
 use parking_lot::Mutex;
 use rand::RngExt as _;
-use tonic::{Status, transport::Channel};
+use tonic::Status;
 
 pub(crate) use self::link::Link;
 use self::membership::Membership;
@@ -32,6 +32,7 @@ use crate::{
     reason::{self, FailureClass},
     transport::{
         budget::Budget,
+        carrier::Carrier,
         circuit::{CircuitBreaker, FailureKind},
         connect::{Dialer, NodeConnections, TlsAlert},
         connection_pool::ConnectionPool,
@@ -236,7 +237,7 @@ impl Nodes {
     }
 
     /// One node for each of the caller's channels.
-    pub(crate) fn from_channels(channels: Vec<Channel>) -> Result<Self, ConnectError> {
+    pub(crate) fn from_channels(channels: Vec<Carrier>) -> Result<Self, ConnectError> {
         let list: Vec<_> = channels
             .into_iter()
             .enumerate()

@@ -277,13 +277,22 @@ impl Audit {
     /// Writes queued records and stops.
     pub async fn end(&self) {
         self.record_counts(Duration::ZERO).await;
-        self.jobs.lock().take();
-        let Some(thread) = self.thread.lock().take() else {
+        let Some(thread) = self.close_queue() else {
             return;
         };
         // A disk that hangs must not keep the node from stopping.
         let ended = tokio::task::spawn_blocking(move || thread.join());
         drop(tokio::time::timeout(TIMEOUT, ended).await);
+    }
+
+    /// Blocks until nothing more is written.
+    pub fn stop_writer(&self) {
+        drop(self.close_queue().map(JoinHandle::join));
+    }
+
+    fn close_queue(&self) -> Option<JoinHandle<()>> {
+        self.jobs.lock().take();
+        self.thread.lock().take()
     }
 }
 

@@ -2,14 +2,14 @@
 
 use std::{
     fs::{File, TryLockError},
-    io::{Read as _, Seek as _, Write as _},
+    io::{Read as _, Write as _},
     path::Path,
 };
 
 use super::{DirError, LOCK, files};
 
 /// Locks a folder for this process. The operating system releases the lock when the process exits.
-pub(super) struct DirLock(#[allow(dead_code, reason = "held, never read")] File);
+pub(super) struct DirLock(File);
 
 impl DirLock {
     pub(super) fn take(dir: &Path) -> Result<Self, DirError> {
@@ -37,9 +37,17 @@ impl DirLock {
             }
             Err(TryLockError::Error(source)) => return Err(failed(source)),
         }
-        file.set_len(0).map_err(failed)?;
-        file.rewind().map_err(failed)?;
-        writeln!(file, "{}", std::process::id()).map_err(failed)?;
+        // Written over the earlier one, which needs no space on a full disk.
+        let pid = format!("{}\n", std::process::id());
+        file.write_all(pid.as_bytes()).map_err(failed)?;
+        file.set_len(pid.len() as u64).map_err(failed)?;
         Ok(Self(file))
+    }
+}
+
+impl Drop for DirLock {
+    fn drop(&mut self) {
+        // Closing the file is not enough: a child process that is being started may still share it.
+        drop(self.0.unlock());
     }
 }

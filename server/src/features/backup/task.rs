@@ -49,7 +49,10 @@ pub(crate) async fn run(context: Arc<NodeContext>, backups: Arc<Backups>) {
         if is_useful && !context.read(|state| has_joined(state, context.id)) {
             wait = JOIN_INTERVAL;
         } else if is_useful {
-            let problem = match schedule.work().await {
+            let Some(outcome) = context.closing.run_until_cancelled(schedule.work()).await else {
+                return;
+            };
+            let problem = match outcome {
                 Ok(until_next) => {
                     wait = until_next;
                     String::new()

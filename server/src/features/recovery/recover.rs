@@ -28,6 +28,7 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
+use futures::future::BoxFuture;
 use holdfast_core::{State, Survivor};
 use holdfast_disk::SnapshotJob;
 use holdfast_proto::{NodeId, v1};
@@ -98,33 +99,35 @@ impl Recovery {
     }
 
     /// Like [`Recovery::examine`], with newer addresses of members by name.
-    pub(crate) async fn examine_with(
+    pub(crate) fn examine_with(
         dir: NodeDir,
         moved: BTreeMap<String, String>,
-    ) -> Result<Self, RecoverError> {
-        let survivor = Examined::read(dir).await?;
-        let Examined { state, dir, .. } = &survivor;
-        let id = dir.configuration().id;
-        if state.member(id).is_none_or(|own| own.removed) {
-            return Err(RecoverError::NotMember);
-        }
-        let opened = survivor.keys()?.map_or(0, |keys| keys.epoch());
-        if opened != state.newest_epoch().map_or(0, |newest| newest.epoch) {
-            return Err(RecoverError::KeyringClosed);
-        }
-        if let Some(place) = dir.starts()?.copy {
-            return Ok(Self(Plan::Separation(Box::new(survivor), place)));
-        }
-        let known = [dir.generation()?].into_iter().chain(dir.superseded_by()?);
-        let generations: Vec<_> = known.map(|known| known.content).collect();
-        Ok(Self(Plan::Takeover(Box::new(Takeover {
-            peers: survivor.ask_others(&generations, &moved).await?,
-            asked_at: Instant::now(),
-            generations,
-            lock_delay: None,
-            survivor,
-            moved,
-        }))))
+    ) -> BoxFuture<'static, Result<Self, RecoverError>> {
+        Box::pin(async move {
+            let survivor = Examined::read(dir).await?;
+            let Examined { state, dir, .. } = &survivor;
+            let id = dir.configuration().id;
+            if state.member(id).is_none_or(|own| own.removed) {
+                return Err(RecoverError::NotMember);
+            }
+            let opened = survivor.keys()?.map_or(0, |keys| keys.epoch());
+            if opened != state.newest_epoch().map_or(0, |newest| newest.epoch) {
+                return Err(RecoverError::KeyringClosed);
+            }
+            if let Some(place) = dir.starts()?.copy {
+                return Ok(Self(Plan::Separation(Box::new(survivor), place)));
+            }
+            let known = [dir.generation()?].into_iter().chain(dir.superseded_by()?);
+            let generations: Vec<_> = known.map(|known| known.content).collect();
+            Ok(Self(Plan::Takeover(Box::new(Takeover {
+                peers: survivor.ask_others(&generations, &moved).await?,
+                asked_at: Instant::now(),
+                generations,
+                lock_delay: None,
+                survivor,
+                moved,
+            }))))
+        })
     }
 
     /// A recovery that does nothing.
@@ -159,14 +162,20 @@ impl Recovery {
     /// Makes the node the only voter of a new generation. The other nodes stop for good when they learn of it.
     /// A copy becomes a cluster of its own instead, and stops nobody.
     pub async fn apply(self) -> Result<Recovered, RecoverError> {
-        match self.0 {
-            Plan::Takeover(takeover) => takeover.apply().await,
-            Plan::Separation(copy, place) => {
-                let job = copy.log.snapshot().await;
-                blocking(move || copy::separate(*copy, job, place)).await
+        self.carry_out().await
+    }
+
+    fn carry_out(self) -> BoxFuture<'static, Result<Recovered, RecoverError>> {
+        Box::pin(async move {
+            match self.0 {
+                Plan::Takeover(takeover) => takeover.apply().await,
+                Plan::Separation(copy, place) => {
+                    let job = copy.log.snapshot().await;
+                    blocking(move || copy::separate(*copy, job, place)).await
+                }
+                Plan::Repeated(last) => Ok(last),
             }
-            Plan::Repeated(last) => Ok(last),
-        }
+        })
     }
 }
 

@@ -5,6 +5,7 @@
 mod arguments;
 mod copies;
 mod faults;
+mod guest;
 mod later_life;
 mod one_cluster;
 mod releases;

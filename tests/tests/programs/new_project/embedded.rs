@@ -15,8 +15,9 @@ use super::{Instance, TIMEOUT, build_project, code_blocks, leader_of_three_voter
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "nightly: builds a project with the newest dependencies"]
 async fn first_embedded_replicas_of_the_manual_survive_outages() {
-    let [main, test, repairs] = code_blocks("embedding", "rust").try_into().unwrap();
+    let [main, test, certificate, repairs] = code_blocks("embedding", "rust").try_into().unwrap();
     let main = main.replace("    let node", &format!("{repairs}\n    let node"));
+    let main = main.replace("    let config", &format!("{certificate}\n    let config"));
     let program = build_project("embedding", &format!("{main}\n\n{test}\n")).await;
     let mut site = Site::new(program);
     let mut order = [0, 1, 2];

@@ -9,6 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use futures::future::BoxFuture;
 use holdfast_proto::{Backoff, limits, v1};
 use parking_lot::Mutex;
 use tokio::{
@@ -176,28 +177,30 @@ impl Reporter {
 }
 
 impl Shared {
-    async fn run(self: Arc<Self>) {
-        let mut failures = 0;
-        loop {
-            self.wait_until_due().await;
-            let batch = self
-                .queue
-                .lock()
-                .next_batch(Instant::now(), limits::FLEET_REQUEST_REPORTS);
-            if batch.reports.is_empty() {
-                continue;
-            }
-            match self.send(&batch).await {
-                Ok(response) => {
-                    failures = 0;
-                    self.record_response(&batch, &response);
+    fn run(self: Arc<Self>) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let mut failures = 0;
+            loop {
+                self.wait_until_due().await;
+                let batch = self
+                    .queue
+                    .lock()
+                    .next_batch(Instant::now(), limits::FLEET_REQUEST_REPORTS);
+                if batch.reports.is_empty() {
+                    continue;
                 }
-                Err(failure) => {
-                    failures += 1;
-                    self.record_failure(&batch, failure, failures);
+                match self.send(&batch).await {
+                    Ok(response) => {
+                        failures = 0;
+                        self.record_response(&batch, &response);
+                    }
+                    Err(failure) => {
+                        failures += 1;
+                        self.record_failure(&batch, failure, failures);
+                    }
                 }
             }
-        }
+        })
     }
 
     /// Waits until a report is due.

@@ -2,6 +2,7 @@
 
 use std::{path::PathBuf, time::Duration};
 
+use futures::future::BoxFuture;
 use holdfast_seal::SymmetricKey;
 use tokio::time::Instant;
 
@@ -33,35 +34,37 @@ impl CacheLocation {
     }
 
     /// Also opens a cache that another process has. It is then read-only until [`Cache::take_over`].
-    pub(crate) async fn open_shared(
-        &self,
-        client: &Client,
-        cluster: &str,
-        prefix: &str,
-    ) -> Result<Cache, CacheError> {
-        let key = || match &self.key {
-            Some(key) => SymmetricKey::from_slice(key.expose()),
-            None => client.cache_key(),
-        };
-        if cluster.is_empty() {
-            return Err(CacheError::NoCluster);
-        }
-        let deadline = Instant::now() + LOCK_TIMEOUT;
-        loop {
-            let key = key().ok_or(CacheError::NoKey)?;
-            match Cache::open(&self.folder, key, cluster, prefix) {
-                // A cache that was dropped a moment ago may still hold its lock.
-                Ok(cache) if cache.is_in_use() && Instant::now() < deadline => {
-                    tokio::time::sleep(POLL_INTERVAL).await;
-                }
-                opened => {
-                    return Ok(Cache {
-                        has_client_key: self.key.is_none(),
-                        ..opened?
-                    });
+    pub(crate) fn open_shared<'a>(
+        &'a self,
+        client: &'a Client,
+        cluster: &'a str,
+        prefix: &'a str,
+    ) -> BoxFuture<'a, Result<Cache, CacheError>> {
+        Box::pin(async move {
+            let key = || match &self.key {
+                Some(key) => SymmetricKey::from_slice(key.expose()),
+                None => client.cache_key(),
+            };
+            if cluster.is_empty() {
+                return Err(CacheError::NoCluster);
+            }
+            let deadline = Instant::now() + LOCK_TIMEOUT;
+            loop {
+                let key = key().ok_or(CacheError::NoKey)?;
+                match Cache::open(&self.folder, key, cluster, prefix) {
+                    // A cache that was dropped a moment ago may still hold its lock.
+                    Ok(cache) if cache.is_in_use() && Instant::now() < deadline => {
+                        tokio::time::sleep(POLL_INTERVAL).await;
+                    }
+                    opened => {
+                        return Ok(Cache {
+                            has_client_key: self.key.is_none(),
+                            ..opened?
+                        });
+                    }
                 }
             }
-        }
+        })
     }
 }
 

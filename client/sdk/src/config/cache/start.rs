@@ -8,6 +8,7 @@
 
 use std::{fmt, sync::Arc, time::Duration};
 
+use futures::future::BoxFuture;
 use holdfast_proto::{Key, v1};
 
 use super::{Cache, CacheError, CachedState, StartPolicy};
@@ -78,7 +79,8 @@ impl ServerRequirements {
         prefix: &str,
         options: MirrorOptions,
     ) -> Result<Mirror, ReadError> {
-        let mirror = client.mirror_within(prefix.to_owned(), options, self.timeout, self.seen);
+        let mirror =
+            client.mirror_within(prefix.to_owned().into(), options, self.timeout, self.seen);
         let mirror = mirror.await?;
         if self.require_server && mirror.is_from_agent() {
             return Err(ReadError::Unreachable {
@@ -197,21 +199,23 @@ impl StartPolicy {
 impl Cache {
     /// Loads the cached state, adds its endpoints to the client, and logs a warning if the cache is
     /// invalid.
-    pub(crate) async fn load_with_endpoints(
-        self: &Arc<Self>,
-        client: &Client,
-    ) -> Result<CachedState, CacheError> {
-        let this = Arc::clone(self);
-        let saved = tokio::task::spawn_blocking(move || this.load()).await;
-        // The result is lost only if the runtime shuts down.
-        let saved = saved.unwrap_or(Err(CacheError::Missing));
-        match &saved {
-            // Servers that joined after the context was written.
-            Ok(saved) => client.nodes().add_addresses(&saved.endpoints),
-            Err(CacheError::Missing) => {}
-            Err(refused) => tracing::warn!("{refused}"),
-        }
-        saved
+    pub(crate) fn load_with_endpoints<'a>(
+        self: &'a Arc<Self>,
+        client: &'a Client,
+    ) -> BoxFuture<'a, Result<CachedState, CacheError>> {
+        Box::pin(async move {
+            let this = Arc::clone(self);
+            let saved = tokio::task::spawn_blocking(move || this.load()).await;
+            // The result is lost only if the runtime shuts down.
+            let saved = saved.unwrap_or(Err(CacheError::Missing));
+            match &saved {
+                // Servers that joined after the context was written.
+                Ok(saved) => client.nodes().add_addresses(&saved.endpoints),
+                Err(CacheError::Missing) => {}
+                Err(refused) => tracing::warn!("{refused}"),
+            }
+            saved
+        })
     }
 
     fn check(&self, saved: CachedState, max_age: Duration) -> Result<CachedState, CacheError> {

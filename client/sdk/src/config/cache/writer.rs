@@ -5,6 +5,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use futures::future::BoxFuture;
 use tokio::{
     sync::watch,
     time::{Instant, MissedTickBehavior},
@@ -98,52 +99,54 @@ struct InheritedFile {
 }
 
 impl CacheWriter {
-    pub(crate) async fn run(mut self) {
-        let mut denial = Denial::at_start(&self.cache);
-        let inherited = self.take_over(&mut denial).await;
-        let mut ticks = tokio::time::interval(CHECK_INTERVAL);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut written = None;
-        let mut is_due = false;
-        let mut review_at = Instant::now() + REVIEW_INTERVAL;
-        loop {
-            tokio::select! {
-                biased;
-                changed = self.requests.changed() => match changed {
-                    Ok(()) => is_due = true,
-                    Err(_) => return,
-                },
-                Ok(()) = self.administrators.changed() => is_due = true,
-                _ = ticks.tick() => {}
+    pub(crate) fn run(mut self) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let mut denial = Denial::at_start(&self.cache);
+            let inherited = self.take_over(&mut denial).await;
+            let mut ticks = tokio::time::interval(CHECK_INTERVAL);
+            ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            let mut written = None;
+            let mut is_due = false;
+            let mut review_at = Instant::now() + REVIEW_INTERVAL;
+            loop {
+                tokio::select! {
+                    biased;
+                    changed = self.requests.changed() => match changed {
+                        Ok(()) => is_due = true,
+                        Err(_) => return,
+                    },
+                    Ok(()) = self.administrators.changed() => is_due = true,
+                    _ = ticks.tick() => {}
+                }
+                // Also save new endpoints, so that they are known after a restart.
+                is_due |= written
+                    .as_ref()
+                    .is_some_and(|written: &WrittenFile| written.endpoints != self.endpoints());
+                let noted = denial.follow(&self.cache, &self.mirror).await;
+                let followed = self.cache.follow_key(&self.client).await;
+                // A failure may have left the two files with different keys.
+                is_due |= followed.is_err();
+                let is_behind = written.is_none()
+                    && inherited.as_ref().is_some_and(|file| self.is_behind(file));
+                let saves = is_due && !is_behind;
+                let needs_review = Instant::now() >= review_at;
+                if saves || needs_review {
+                    review_at = Instant::now() + REVIEW_INTERVAL;
+                }
+                let done = match (saves, &mut written) {
+                    (true, _) => self.save(&mut written).await,
+                    (false, Some(written)) => self.mark(written).await,
+                    (false, None) => Ok(()),
+                };
+                let reviewed = if needs_review && !saves {
+                    self.review(written.as_ref()).await
+                } else {
+                    Ok(())
+                };
+                is_due &= is_behind || done.is_err();
+                self.report(done.and(reviewed).and(noted).and(followed));
             }
-            // Also save new endpoints, so that they are known after a restart.
-            is_due |= written
-                .as_ref()
-                .is_some_and(|written: &WrittenFile| written.endpoints != self.endpoints());
-            let noted = denial.follow(&self.cache, &self.mirror).await;
-            let followed = self.cache.follow_key(&self.client).await;
-            // A failure may have left the two files with different keys.
-            is_due |= followed.is_err();
-            let is_behind =
-                written.is_none() && inherited.as_ref().is_some_and(|file| self.is_behind(file));
-            let saves = is_due && !is_behind;
-            let needs_review = Instant::now() >= review_at;
-            if saves || needs_review {
-                review_at = Instant::now() + REVIEW_INTERVAL;
-            }
-            let done = match (saves, &mut written) {
-                (true, _) => self.save(&mut written).await,
-                (false, Some(written)) => self.mark(written).await,
-                (false, None) => Ok(()),
-            };
-            let reviewed = if needs_review && !saves {
-                self.review(written.as_ref()).await
-            } else {
-                Ok(())
-            };
-            is_due &= is_behind || done.is_err();
-            self.report(done.and(reviewed).and(noted).and(followed));
-        }
+        })
     }
 
     /// While newer states are rejected or incomplete, removes from the file what the cluster has withdrawn.

@@ -11,6 +11,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use tokio::time::MissedTickBehavior;
 
 use super::{
@@ -47,55 +48,57 @@ impl Follower {
         }
     }
 
-    pub(super) async fn run(mut self, check: Duration) {
-        let mut ticks = tokio::time::interval(check);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut checking = None;
-        let mut delivered_before = None;
-        let mut hedging = Some(Box::pin(responsive_node(
-            self.client.clone(),
-            self.prefix.clone(),
-        )));
-        loop {
-            tokio::select! {
-                item = self.watch.next() => {
-                    hedging = None;
-                    match item {
-                        Ok(item) => self.apply(item),
-                        Err(error) => {
-                            self.record_error(error).await;
-                            ticks.reset_immediately();
+    pub(super) fn run(mut self, check: Duration) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let mut ticks = tokio::time::interval(check);
+            ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            let mut checking = None;
+            let mut delivered_before = None;
+            let mut hedging = Some(Box::pin(responsive_node(
+                self.client.clone(),
+                self.prefix.clone(),
+            )));
+            loop {
+                tokio::select! {
+                    item = self.watch.next() => {
+                        hedging = None;
+                        match item {
+                            Ok(item) => self.apply(item),
+                            Err(error) => {
+                                self.record_error(error).await;
+                                ticks.reset_immediately();
+                            }
                         }
                     }
-                }
-                node = maybe(&mut hedging) => {
-                    hedging = None;
-                    if let Some(node) = node {
-                        self.watch.start_at(node);
-                    }
-                }
-                _ = ticks.tick(), if checking.is_none() => {
-                    self.change_node_if_lagging(check);
-                    delivered_before = self.watch.delivered();
-                    checking = Some(Box::pin(newest_revision(self.client.clone(), self.prefix.clone())));
-                }
-                confirmed = maybe(&mut checking) => {
-                    checking = None;
-                    self.shared.has_quorum.store(confirmed.is_some(), Ordering::Release);
-                    match confirmed {
-                        // The cluster went back. The watch's connection may be dead, or its server too old to notice.
-                        Some((newest, _)) if Some(newest) < delivered_before.min(self.watch.delivered()) => {
-                            self.watch.start_over();
+                    node = maybe(&mut hedging) => {
+                        hedging = None;
+                        if let Some(node) = node {
+                            self.watch.start_at(node);
                         }
-                        Some(confirmed) => self.confirm(confirmed),
-                        None => {}
                     }
-                }
-                () = self.shared.progress_wanted.notified() => {
-                    self.watch.request_progress();
+                    _ = ticks.tick(), if checking.is_none() => {
+                        self.change_node_if_lagging(check);
+                        delivered_before = self.watch.delivered();
+                        checking = Some(Box::pin(newest_revision(self.client.clone(), self.prefix.clone())));
+                    }
+                    confirmed = maybe(&mut checking) => {
+                        checking = None;
+                        self.shared.has_quorum.store(confirmed.is_some(), Ordering::Release);
+                        match confirmed {
+                            // The cluster went back. The watch's connection may be dead, or its server too old to notice.
+                            Some((newest, _)) if Some(newest) < delivered_before.min(self.watch.delivered()) => {
+                                self.watch.start_over();
+                            }
+                            Some(confirmed) => self.confirm(confirmed),
+                            None => {}
+                        }
+                    }
+                    () = self.shared.progress_wanted.notified() => {
+                        self.watch.request_progress();
+                    }
                 }
             }
-        }
+        })
     }
 
     fn apply(&mut self, item: WatchItem) {

@@ -6,6 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use holdfast_proto::{KeyRange, v1};
 use tokio::{
     sync::{oneshot, watch},
@@ -40,43 +41,46 @@ impl Client {
     }
 
     /// The same with a time limit for the first state, which must continue the history that was `seen`.
-    pub(crate) async fn mirror_within(
+    pub(crate) fn mirror_within(
         &self,
-        prefix: impl Into<Bytes>,
+        prefix: Bytes,
         options: MirrorOptions,
         wait: Duration,
         seen: Option<v1::WatchSeen>,
-    ) -> Result<Mirror, ReadError> {
-        let (prefix, earlier) = (prefix.into(), self.earlier_mirrors());
-        let min_revision = earlier.min_revision(&prefix);
-        let (mut mirror, problem) = self.start_mirror(prefix, &options, self.mirror_state(), seen);
-        let current = async {
-            tokio::select! {
-                current = mirror.until_current(problem, min_revision) => current,
-                () = mirror.until_quorum_is_missed(earlier, min_revision) => Ok(()),
+    ) -> BoxFuture<'_, Result<Mirror, ReadError>> {
+        Box::pin(async move {
+            let earlier = self.earlier_mirrors();
+            let min_revision = earlier.min_revision(&prefix);
+            let (mut mirror, problem) =
+                self.start_mirror(prefix, &options, self.mirror_state(), seen);
+            let current = async {
+                tokio::select! {
+                    current = mirror.until_current(problem, min_revision) => current,
+                    () = mirror.until_quorum_is_missed(earlier, min_revision) => Ok(()),
+                }
+            };
+            match tokio::time::timeout(wait, current).await {
+                Ok(current) => current?,
+                Err(_) if mirror.has_state(min_revision) => {}
+                Err(_) => {
+                    let last = if mirror.has_state(0) {
+                        format!(
+                            "no majority; one node has revision {}, but this client has seen {min_revision}",
+                            mirror.revision()
+                        )
+                    } else {
+                        self.nodes().unavailable_reason(mirror.shared.start)
+                    };
+                    return Err(ReadError::Unreachable { waited: wait, last });
+                }
             }
-        };
-        match tokio::time::timeout(wait, current).await {
-            Ok(current) => current?,
-            Err(_) if mirror.has_state(min_revision) => {}
-            Err(_) => {
-                let last = if mirror.has_state(0) {
-                    format!(
-                        "no majority; one node has revision {}, but this client has seen {min_revision}",
-                        mirror.revision()
-                    )
-                } else {
-                    self.nodes().unavailable_reason(mirror.shared.start)
-                };
-                return Err(ReadError::Unreachable { waited: wait, last });
+            if let Some(opened) = mirror.reveal_secrets(self, options.reveal) {
+                // Each reveal has this client's timeout. The result is lost only if the runtime shuts
+                // down.
+                opened.await.unwrap_or(Ok(()))?;
             }
-        }
-        if let Some(opened) = mirror.reveal_secrets(self, options.reveal) {
-            // Each reveal has this client's timeout. The result is lost only if the runtime shuts
-            // down.
-            opened.await.unwrap_or(Ok(()))?;
-        }
-        Ok(mirror)
+            Ok(mirror)
+        })
     }
 
     /// Creates a mirror from a cached state, without waiting for a server. `problem`: what one has just said.

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures::future::BoxFuture;
 use tokio::sync::watch;
 
 use crate::{Client, transport::circuit::jittered};
@@ -52,26 +53,28 @@ impl Administrators {
     }
 
     /// Refreshes the names from the cluster at regular intervals.
-    pub(crate) async fn follow(self: Arc<Self>, client: Client) {
-        loop {
-            let pause = match client.fleet().administrators().await {
-                Ok(names) => {
-                    self.known.send_if_modified(|known| {
-                        let is_new = known.as_deref() != Some(&names);
-                        if is_new {
-                            *known = Some(names.into());
-                        }
-                        is_new
-                    });
-                    REFRESH_INTERVAL
-                }
-                Err(error) => {
-                    tracing::debug!(%error, "the list of administrators could not be refreshed");
-                    RETRY_DELAY
-                }
-            };
-            tokio::time::sleep(pause / 2 + jittered(pause / 2)).await;
-        }
+    pub(crate) fn follow(self: Arc<Self>, client: Client) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            loop {
+                let pause = match client.fleet().administrators().await {
+                    Ok(names) => {
+                        self.known.send_if_modified(|known| {
+                            let is_new = known.as_deref() != Some(&names);
+                            if is_new {
+                                *known = Some(names.into());
+                            }
+                            is_new
+                        });
+                        REFRESH_INTERVAL
+                    }
+                    Err(error) => {
+                        tracing::debug!(%error, "the list of administrators could not be refreshed");
+                        RETRY_DELAY
+                    }
+                };
+                tokio::time::sleep(pause / 2 + jittered(pause / 2)).await;
+            }
+        })
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use holdfast_model::record::Record;
 use holdfast_proto::Value;
 
@@ -9,26 +10,28 @@ use super::ConfigSchema;
 use crate::{Client, Expected, Found, PutOptions, ReadError, WriteError};
 
 /// Writes the schema unless it is stored already. Repeats that while no server is reachable.
-pub(in crate::config) async fn publish(client: Client, schema: ConfigSchema) {
-    loop {
-        let why = match write(&client, &schema).await {
-            Ok(()) => return,
-            // Another instance has published it at the same time, most likely the same.
-            Err(WriteError::Conflict { .. }) => continue,
-            Err(WriteError::Unreachable { .. } | WriteError::Unknown { .. }) => {
-                tokio::time::sleep(RETRY_INTERVAL).await;
-                continue;
-            }
-            Err(why) => why,
-        };
-        tracing::warn!(
-            prefix = schema.prefix,
-            service = schema.service,
-            %why,
-            "the schema of the configuration was not published"
-        );
-        return;
-    }
+pub(in crate::config) fn publish(client: Client, schema: ConfigSchema) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        loop {
+            let why = match write(&client, &schema).await {
+                Ok(()) => return,
+                // Another instance has published it at the same time, most likely the same.
+                Err(WriteError::Conflict { .. }) => continue,
+                Err(WriteError::Unreachable { .. } | WriteError::Unknown { .. }) => {
+                    tokio::time::sleep(RETRY_INTERVAL).await;
+                    continue;
+                }
+                Err(why) => why,
+            };
+            tracing::warn!(
+                prefix = schema.prefix,
+                service = schema.service,
+                %why,
+                "the schema of the configuration was not published"
+            );
+            return;
+        }
+    })
 }
 
 async fn write(client: &Client, schema: &ConfigSchema) -> Result<(), WriteError> {

@@ -3,6 +3,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use futures::future::BoxFuture;
 use tokio::time::Instant;
 
 use super::{ConfigError, Explanation};
@@ -82,39 +83,43 @@ impl Fallback {
     }
 
     /// Takes the latest report of the service. `is_fresh`: it came after the last change.
-    pub(super) async fn observe(
-        &mut self,
-        prefix: &str,
-        mirror: &Mirror,
+    pub(super) fn observe<'a>(
+        &'a mut self,
+        prefix: &'a str,
+        mirror: &'a Mirror,
         (result, is_fresh): (Result<(), String>, bool),
-    ) -> Option<Switch> {
-        if let Some(location) = self.location.take() {
-            self.last_good = LastGood::open_shared(&self.client, &location, prefix).await;
-        }
-        let counts = is_fresh || self.changed_at.elapsed() >= MAX_CHECK_INTERVAL;
-        self.trial.observe(counts.then_some(result.is_ok()));
-        if self.trial.has_passed() || (self.trial.is_passing() && !self.last_good.is_intact()) {
-            self.keep_candidate().await;
-        }
-        let mirrors = std::slice::from_ref(mirror);
-        self.last_good.maintain(mirrors).await;
-        let why = result
-            .err()
-            .filter(|_| self.trial.has_failed(Trial::START_TIMEOUT))?;
-        self.trial.observe(None);
-        if self.failed.take().is_some() {
-            self.trial.switch();
-            return Some(Switch::ToNewest);
-        }
-        let state = self.last_good.state(mirrors).await?;
-        let error = ConfigError::Invalid(format!("the service was unhealthy with it: {why}"));
-        Some(Switch::ToLastGood(state.snapshot(), error))
+    ) -> BoxFuture<'a, Option<Switch>> {
+        Box::pin(async move {
+            if let Some(location) = self.location.take() {
+                self.last_good = LastGood::open_shared(&self.client, &location, prefix).await;
+            }
+            let counts = is_fresh || self.changed_at.elapsed() >= MAX_CHECK_INTERVAL;
+            self.trial.observe(counts.then_some(result.is_ok()));
+            if self.trial.has_passed() || (self.trial.is_passing() && !self.last_good.is_intact()) {
+                self.keep_candidate().await;
+            }
+            let mirrors = std::slice::from_ref(mirror);
+            self.last_good.maintain(mirrors).await;
+            let why = result
+                .err()
+                .filter(|_| self.trial.has_failed(Trial::START_TIMEOUT))?;
+            self.trial.observe(None);
+            if self.failed.take().is_some() {
+                self.trial.switch();
+                return Some(Switch::ToNewest);
+            }
+            let state = self.last_good.state(mirrors).await?;
+            let error = ConfigError::Invalid(format!("the service was unhealthy with it: {why}"));
+            Some(Switch::ToLastGood(state.snapshot(), error))
+        })
     }
 
-    async fn keep_candidate(&mut self) {
-        if let Some(state) = self.candidate.take() {
-            self.last_good.keep(SavedState::of(&state)).await;
-        }
+    fn keep_candidate(&mut self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            if let Some(state) = self.candidate.take() {
+                self.last_good.keep(SavedState::of(&state)).await;
+            }
+        })
     }
 }
 

@@ -13,6 +13,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use futures::future::BoxFuture;
 use tokio::{sync::watch, time::Instant};
 
 use crate::{
@@ -133,24 +134,26 @@ impl OverrideWatcher {
     }
 
     /// Checks the file if it has changed. Returns whether the result differs from the last one.
-    pub(super) async fn check_file(&mut self) -> bool {
-        self.drop_expired();
-        match stamp(&self.path).await {
-            Ok(stamp) if self.last_stamp == Some(stamp) => {}
-            Ok(stamp) => {
-                self.read().await;
-                // Set only after reading, since the caller may be cancelled.
-                self.last_stamp = Some(stamp);
+    pub(super) fn check_file(&mut self) -> BoxFuture<'_, bool> {
+        Box::pin(async move {
+            self.drop_expired();
+            match stamp(&self.path).await {
+                Ok(stamp) if self.last_stamp == Some(stamp) => {}
+                Ok(stamp) => {
+                    self.read().await;
+                    // Set only after reading, since the caller may be cancelled.
+                    self.last_stamp = Some(stamp);
+                }
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                    (self.last_stamp, self.active, self.problem) = (None, None, None);
+                }
+                Err(error) => self.problem = Some(self.describe_problem(error)),
             }
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                (self.last_stamp, self.active, self.problem) = (None, None, None);
-            }
-            Err(error) => self.problem = Some(self.describe_problem(error)),
-        }
-        let now = self.current();
-        let is_new = now != self.reported;
-        self.reported = now;
-        is_new
+            let now = self.current();
+            let is_new = now != self.reported;
+            self.reported = now;
+            is_new
+        })
     }
 
     fn drop_expired(&mut self) {

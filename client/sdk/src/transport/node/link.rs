@@ -16,12 +16,12 @@ use holdfast_proto::{
     v1::{self, cluster_client::ClusterClient},
 };
 use tokio::time::{sleep, timeout};
-use tonic::{Code, transport::Channel};
+use tonic::Code;
 
 use super::Node;
 use crate::{
     reason::REASON,
-    transport::{circuit::jittered, generation::CheckedChannel},
+    transport::{carrier::Carrier, circuit::jittered, generation::CheckedChannel},
 };
 
 /// The state of the connections that this client dials to one address.
@@ -96,7 +96,7 @@ impl Node {
     }
 
     /// For a stream that is silent while nothing happens: returns when its connection leads to no majority.
-    pub(crate) async fn until_cut_off(self: Arc<Self>, channel: Channel) {
+    pub(crate) async fn until_cut_off(self: Arc<Self>, channel: Carrier) {
         sleep(TIMEOUT).await;
         while self.link.is_none() || self.has_majority(channel.clone()).await != Some(false) {
             sleep(TIMEOUT).await;
@@ -104,14 +104,14 @@ impl Node {
     }
 
     /// `None`: the node does not answer. It may only be busy, and more handshakes would keep it so.
-    async fn has_majority(&self, channel: Channel) -> Option<bool> {
+    async fn has_majority(&self, channel: Carrier) -> Option<bool> {
         self.answers(channel.clone()).await.then_some(())?;
         let mut cluster = self.cluster(channel);
         let list = timeout(TIMEOUT, cluster.member_list(v1::MemberListRequest {})).await;
         Some(matches!(list, Ok(Ok(_))))
     }
 
-    async fn answers(&self, channel: Channel) -> bool {
+    async fn answers(&self, channel: Carrier) -> bool {
         let mut cluster = self.cluster(channel);
         match timeout(TIMEOUT, cluster.status(v1::StatusRequest { local: true })).await {
             Ok(Err(it)) => it.code() == Code::Unavailable && it.metadata().contains_key(REASON),
@@ -119,7 +119,7 @@ impl Node {
         }
     }
 
-    fn cluster(&self, channel: Channel) -> ClusterClient<CheckedChannel> {
+    fn cluster(&self, channel: Carrier) -> ClusterClient<CheckedChannel> {
         let node = self.generation.clone();
         ClusterClient::new(CheckedChannel { channel, node })
     }

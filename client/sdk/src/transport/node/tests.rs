@@ -5,7 +5,7 @@ use crate::{ClientOptions, Context, transport::credentials::Credentials};
 
 fn three() -> Nodes {
     let channel = || Endpoint::from_static("http://127.0.0.1:1").connect_lazy();
-    let nodes = Nodes::from_channels(vec![channel(), channel(), channel()]).unwrap();
+    let nodes = Nodes::from_channels([(); 3].map(|()| channel().into()).into()).unwrap();
     for (index, node) in nodes.all().iter().enumerate() {
         node.member.store(index as u64 + 1, Relaxed);
     }
