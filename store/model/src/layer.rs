@@ -1,7 +1,12 @@
 //! Which of several keys applies to a field: the node's own key, then those of its roles, then that of a rollout, then
 //! the cluster-wide one.
 
-use std::{collections::BTreeSet, net::IpAddr};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+};
+
+use holdfast_proto::Value;
 
 use crate::rollout;
 
@@ -78,6 +83,9 @@ pub fn split_name(name: &str) -> Result<(&str, Layer), &'static str> {
     let (field, layer) = match name.split_once('@') {
         None => (name, Layer::Cluster),
         Some((field, whose)) => match whose.split_once(':') {
+            Some(("role", EMPTY_ROLE)) if let Some(field) = field.strip_suffix(EMPTY_PART) => {
+                (field, Layer::Role(EMPTY_ROLE.to_owned()))
+            }
             Some(("role", name)) if is_name(name) => (field, Layer::Role(name.to_owned())),
             Some(("node", name)) if is_name(name) => (field, Layer::Node(name.to_owned())),
             _ => {
@@ -107,9 +115,38 @@ pub fn marks_empty(key: &[u8]) -> bool {
     has_role(key, EMPTY_ROLE)
 }
 
+/// That key. It lies within the field, so whoever deletes the field's folder also deletes it.
+pub fn empty_mark(field: &str) -> String {
+    format!("{field}{EMPTY_PART}@role:{EMPTY_ROLE}")
+}
+
+/// Removes those keys where a field is no longer empty, or a group above it has a value instead.
+pub fn drop_outdated_marks<T>(
+    fields: &mut BTreeMap<String, T>,
+    describe: impl Fn(&T) -> (&Layer, Option<&Value>),
+) {
+    let is_mark = |it| matches!(describe(it).0, Layer::Role(name) if name == EMPTY_ROLE);
+    let is_group = |it| matches!(describe(it).1, Some(Value::Json(json)) if json.trim_start().starts_with('{'));
+    let is_outdated = |field: &str| {
+        let folder = format!("{field}/");
+        let next = fields.range(folder.clone()..).next();
+        let mut above = field
+            .match_indices('/')
+            .filter_map(|(end, _)| fields.get(&field[..end]));
+        next.is_some_and(|(next, _)| next.starts_with(&folder)) || above.any(|it| !is_group(it))
+    };
+    let marks = fields
+        .iter()
+        .filter(|(field, it)| is_mark(it) && is_outdated(field));
+    for field in Vec::from_iter(marks.map(|(field, _)| field.clone())) {
+        fields.remove(&field);
+    }
+}
+
 /// The role of those keys. It applies everywhere, below all other keys. Released services do not have it, so they never see
 /// its values: they would refuse `null`, and apply no defaults to `{}`.
 pub const EMPTY_ROLE: &str = "_empty";
+const EMPTY_PART: &str = "/_";
 
 fn has_role(key: &[u8], role: &str) -> bool {
     let rest = key.strip_suffix(role.as_bytes());

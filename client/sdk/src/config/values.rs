@@ -5,7 +5,7 @@ mod nulls;
 use std::collections::BTreeMap;
 
 use holdfast_model::{
-    layer::{EMPTY_ROLE, marks_empty},
+    layer::{empty_mark, marks_empty},
     rollout::INSTANCES_FIELD,
 };
 use holdfast_proto::{Key, KeyRange, Value, name};
@@ -158,7 +158,7 @@ fn groups_above(key: &str) -> impl Iterator<Item = &str> {
 
 /// The key that tells a field without content from `None`.
 fn empty_key(field: &str) -> Result<Key, String> {
-    parse(&format!("{field}@role:{EMPTY_ROLE}"))
+    parse(&empty_mark(field))
 }
 
 fn parse(key: &str) -> Result<Key, String> {

@@ -237,6 +237,11 @@ impl Comparison {
         if describes_import(key.as_bytes()) && !self.wanted.contains_key(&key) {
             return Ok(());
         }
+        if let Some(field) = self.marked_field(&current) {
+            self.wanted.remove(&field);
+            self.unchanged += 1;
+            return Ok(());
+        }
         let after = self.wanted.remove(&key);
         if after
             .as_ref()
@@ -261,6 +266,16 @@ impl Comparison {
             after,
         });
         Ok(())
+    }
+
+    /// The field that a key marks as empty, if the document has it so too. The mark stays, because released services ignore it.
+    fn marked_field(&self, current: &Current) -> Option<Key> {
+        let key = current
+            .key
+            .as_str()
+            .filter(|key| marks_empty(key.as_bytes()))?;
+        let field = Key::try_from(split_name(key).ok()?.0).ok()?;
+        is_same_value(self.wanted.get(&field)?, &current.value).then_some(field)
     }
 
     fn deletes(&self, current: &Current) -> bool {

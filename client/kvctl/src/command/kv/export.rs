@@ -7,7 +7,7 @@ use holdfast_client::{
     formats::{Dialect, FileFormat, Format, SettingsFile, import_prefix},
     guarded_fs,
 };
-use holdfast_model::layer::{Layer, Selector, describes_import, split_name};
+use holdfast_model::layer::{Layer, Selector, describes_import, drop_outdated_marks, split_name};
 
 use super::import::{
     origin::Origins,
@@ -75,7 +75,7 @@ pub(crate) struct Export {
 #[derive(Default)]
 struct Fields {
     /// With the rank of their layer.
-    values: BTreeMap<String, (usize, Value)>,
+    values: BTreeMap<String, (usize, Layer, Value)>,
     /// The keys of other nodes and roles.
     other_overrides: Vec<String>,
     origins: Origins,
@@ -99,7 +99,7 @@ impl Export {
         let entries = fields
             .values
             .into_iter()
-            .map(|(name, (_, value))| (name, value));
+            .map(|(name, (_, _, value))| (name, value));
         let entries: Vec<_> = entries
             .filter(|(_, value)| !matches!(value, Value::Sealed(_)))
             .collect();
@@ -189,6 +189,7 @@ impl Export {
                 fields.add(entry, prefix, &selector)?;
             }
         }
+        drop_outdated_marks(&mut fields.values, |(_, layer, value)| (layer, Some(value)));
         Ok((fields, revision))
     }
 
@@ -229,8 +230,8 @@ impl Fields {
                 if self
                     .values
                     .get(field)
-                    .is_some_and(|(other, _)| *other > rank) => {}
-            Some(rank) => drop(self.values.insert(field.to_owned(), (rank, value))),
+                    .is_some_and(|(other, ..)| *other > rank) => {}
+            Some(rank) => drop(self.values.insert(field.to_owned(), (rank, layer, value))),
         }
         Ok(())
     }

@@ -132,6 +132,85 @@ fn neighbouring_untagged_enums_are_converted_independently() {
 }
 
 #[test]
+fn a_higher_layer_chooses_the_variant_of_a_second_enum_or_of_a_map() {
+    #[derive(Debug, PartialEq, Deserialize)]
+    #[serde(untagged)]
+    enum Login {
+        Token { user: String, token: String },
+        Pin { user: Option<String>, pin: u16 },
+    }
+    #[derive(Debug, PartialEq, Deserialize)]
+    struct Both {
+        #[serde(flatten)]
+        archive: Archive,
+        #[serde(flatten)]
+        login: Login,
+    }
+    #[derive(Debug, PartialEq, Deserialize)]
+    #[serde(untagged)]
+    enum Servers {
+        One { url: String },
+        Many(BTreeMap<String, u16>),
+    }
+    let defaults = json!({"path": "p", "user": "u", "token": "t"});
+    let expected = Both {
+        archive: Archive::Disk {
+            path: "p".to_owned(),
+        },
+        login: Login::Pin {
+            user: Some("u".to_owned()),
+            pin: 7,
+        },
+    };
+    for pin in [json!(7), json!("7")] {
+        let both = open::<Both>(&json!({"pin": pin}), &defaults).unwrap();
+        assert_eq!(*both.load(), expected);
+    }
+    let servers = read::<Servers>(json!({"field/a": 1}), json!({"field": {"url": "u"}}));
+    assert_eq!(servers, r#"Many({"a": 1})"#);
+    let spellings = open::<Flat<One<BTreeMap<IpAddr, u8>>>>(
+        &json!({"field/0::1": 2}),
+        &json!({"field": {"::1": 1}}),
+    );
+    assert!(spellings.unwrap().load().all.field.values().eq([&2]));
+}
+
+#[test]
+fn a_mark_gives_way_also_without_a_type() {
+    let saved = fields("", &json!({"tls": {}, "store": {"Memory": {}}, "pool": {}})).unwrap();
+    assert!(saved.keys().any(|key| key.as_bytes().starts_with(b"tls/")));
+    let later = [("tls/file", "a"), ("store", "Off")];
+    let later = later.map(|(key, value)| (key.try_into().unwrap(), value.into()));
+    let entries = saved.into_iter().chain(later);
+    let view = crate::MirrorView::of(
+        entries.map(|(key, value)| crate::Entry::local(key, value, 1).into()),
+        1..=1,
+    );
+    let chosen = Place::default().choose("", &view).unwrap();
+    assert!(chosen.keys().eq(["pool", "store", "tls/file"]));
+}
+
+#[test]
+fn a_rollout_is_tried_as_it_will_end() {
+    let entries = [
+        ("store/Disk/path", Value::from("/old")),
+        ("store@role:rollout", Value::from("Off")),
+        (
+            &holdfast_model::rollout::instances_key(""),
+            Value::List(vec!["first".to_owned()]),
+        ),
+    ];
+    let entries =
+        entries.map(|(key, value)| crate::Entry::local(key.try_into().unwrap(), value, 1).into());
+    let view = crate::MirrorView::of(entries, 1..=1);
+    let place = Place::default().instance("first");
+    let chosen = place.choose("", &view).unwrap();
+    let (_, clashes) =
+        holdfast_model::setting::Setting::<()>::of_layers(None, place.ranked(&chosen), None);
+    assert_eq!(clashes.len(), 1);
+}
+
+#[test]
 fn a_whole_number_is_an_integer_as_in_a_schema() {
     assert_eq!(read::<u8>(json!({"field": 3.0}), json!({})), "3");
     for inexact in [3.5, 1e17] {
@@ -143,7 +222,7 @@ fn a_whole_number_is_an_integer_as_in_a_schema() {
 fn any_key_replaces_what_was_saved_as_empty() {
     type Either = Result<BTreeMap<String, u8>, u8>;
     let defaults = || json!({"field": {"Err": 1}});
-    let mut keys = json!({"field/Ok@role:_empty": {}});
+    let mut keys = json!({"field/Ok/_@role:_empty": {}});
     assert_eq!(read::<Either>(keys.clone(), defaults()), "Ok({})");
     keys["field/Err"] = json!(2);
     assert_eq!(read::<Either>(keys, defaults()), "Err(2)");

@@ -120,7 +120,7 @@ fn a_required_group_without_keys_is_empty() {
         let value: T = any(random);
         let mut keys = fields("", &value).unwrap();
         for group in ["rates", "pages", "pool", "tenants"] {
-            keys.remove(&key(&format!("{group}@role:_empty")));
+            keys.remove(&key(&format!("{group}/_@role:_empty")));
         }
         assert_reads(&keys, &json!({}), &value);
     }
@@ -202,7 +202,7 @@ fn the_highest_layer_chooses_the_variant_and_keeps_common_fields() {
         let value: T = serde_json::from_value(expected).unwrap();
         let config = assert_reads(&keys, &defaults, &value);
         for field in fields("", &value).unwrap().keys().map(Key::to_string) {
-            let field = field.replace("@role:_empty", "");
+            let field = field.replace("/_@role:_empty", "");
             let is_highest = matches!(config.explain(&field).expect(&field).layer, Layer::Node(_));
             assert_eq!(is_highest, !inherited.contains(&field), "{field}");
         }

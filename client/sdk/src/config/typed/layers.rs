@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use holdfast_model::{
-    layer::{Layer, Selector, split_name},
+    layer::{Layer, Selector, drop_outdated_marks, split_name},
     rollout,
 };
 
@@ -107,10 +107,12 @@ impl Place {
                 chosen.insert(field.to_owned(), Chosen { layer, entry });
             }
         }
+        drop_outdated_marks(&mut chosen, |it| (&it.layer, it.entry.value.as_ref()));
         (chosen, invalid)
     }
 
-    /// The field, the priority and the value of each entry.
+    /// The field, the priority and the value of each entry. The keys of a rollout end up beside the cluster's, so they are tried
+    /// there, and replace no other variant or group.
     pub(in crate::config) fn ranked<'a>(
         &self,
         chosen: &'a BTreeMap<String, Chosen>,
@@ -118,7 +120,9 @@ impl Place {
         chosen
             .iter()
             .filter_map(|(field, Chosen { layer, entry })| {
-                let rank = self.selector.rank(layer, true)?;
+                let is_rollout = matches!(layer, Layer::Role(name) if name == rollout::ROLE);
+                let layer = if is_rollout { &Layer::Cluster } else { layer };
+                let rank = self.selector.rank(layer, false)?;
                 Some((field.as_str(), rank, entry.value.as_ref()?))
             })
     }

@@ -63,10 +63,6 @@ fn candidates(node: &Node, found: &Option<Scalar>) -> Vec<Node> {
     if named(node, found).is_some() && !node.state.has_parsed_names {
         let mut form = node.clone();
         form.state.has_parsed_names = true;
-        // `01` and `1` become one name. A map keeps the last, so the highest layer must come last.
-        if let Some(entries) = form.content.parts_mut() {
-            entries.sort_by_key(|entry| entry.rank);
-        }
         return vec![form];
     }
     if node.state.is_converted || node.content.scalar() != *found {

@@ -8,6 +8,7 @@ use super::{
     Id, Node,
     complaint::{Complaint, Run},
     trials::{Path, Trials, is_below, is_layered, upwards},
+    walk,
 };
 
 /// The groups in which a lower layer could choose the variant without any complaint.
@@ -25,11 +26,16 @@ pub(super) fn choose(trials: &mut Trials<'_>) {
         let Some(group) = trials.find(id) else {
             continue;
         };
-        let lowest = trials.parts(&group).iter().map(|field| field.rank).min();
+        // Several names can be the same address or variant. A map keeps the last, so the highest layer must come last.
+        trials.parts(&group).sort_by_key(|field| field.rank);
+        let lowest = trials.parts(&group).first().map(|field| field.rank);
         let lost = unused(trials, &group, |field| Some(field.rank) > lowest);
         if !lost.is_empty() {
             choose_flattened(trials, &group, &lost);
-            choose_untagged(trials, &group, lost);
+            choose_untagged(trials, &group, lost.clone());
+            for field in lost {
+                make_way(trials, id, field);
+            }
         }
     }
 }
@@ -102,6 +108,62 @@ fn choose_untagged(trials: &mut Trials<'_>, group: &Path, mut lost: Vec<Id>) {
             trials.parts(group).pop();
         }
     }
+}
+
+/// Removes a lower field whose variant is in the way of a lost one, where [`members`] sees no variants: in a second enum, an
+/// enum within another one, or a map.
+fn make_way(trials: &mut Trials<'_>, group: Id, lost: Id) {
+    let Some((path, own)) = trials.find(group).zip(trials.find(lost)) else {
+        return;
+    };
+    if trials.is_used(lost) {
+        return;
+    }
+    let rank = trials.node(&own).rank;
+    let mut obstacles = Vec::new();
+    for position in 0..trials.parts(&path).len() {
+        let field = &trials.parts(&path)[position];
+        let id = field.state.id;
+        if is_below(field, rank) && is_read_without(trials, &path, position, lost) {
+            obstacles.push(id);
+        }
+    }
+    let is_obstacle = |field: &mut Node| obstacles.contains(&field.state.id);
+    let removed = Vec::from_iter(trials.parts(&path).extract_if(.., is_obstacle));
+    // Those that both variants have come back.
+    for field in removed {
+        let id = field.state.id;
+        trials.parts(&path).push(field);
+        let is_common = trials.tentatively(&[], |trials| {
+            walk::run(trials);
+            trials.is_used(lost) && trials.is_used(id)
+        });
+        if !is_common {
+            trials.parts(&path).retain(|field| field.state.id != id);
+        }
+    }
+}
+
+/// Whether the type accepts the settings and uses the lost field if another one is left out.
+fn is_read_without(trials: &mut Trials<'_>, group: &Path, position: usize, lost: Id) -> bool {
+    let set_hidden = |trials: &mut Trials<'_>, is_hidden| {
+        for field in trials
+            .parts(group)
+            .iter_mut()
+            .filter(|it| it.state.id == lost)
+        {
+            field.state.is_hidden = is_hidden;
+        }
+    };
+    set_hidden(trials, true);
+    let complaints = trials.run_without(group, position).complaints;
+    set_hidden(trials, false);
+    complaints.contains(&Complaint::Hidden(lost))
+        && trials.tentatively(&[], |trials| {
+            trials.parts(group).remove(position);
+            walk::run(trials);
+            trials.run().result.is_ok() && trials.is_used(lost)
+        })
 }
 
 /// Which variants have each field. With all fields hidden, each variant complains once, of the first field that it has.
