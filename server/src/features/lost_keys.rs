@@ -74,7 +74,10 @@ impl Feature for LostKeys {
         // A backup may have brought it back.
         all.filter(|(id, _)| !is_present(keys, state, id).unwrap_or(false))
             .map(|(id, lost)| finding(state, &id, &lost))
-            .chain(superseded::findings(state))
+            .chain(superseded::findings(
+                state,
+                superseded::last_loss(survey.context, state),
+            ))
             .collect()
     }
 }

@@ -19,6 +19,7 @@ mod history;
 mod marks;
 mod model;
 mod operator;
+mod restarts;
 mod scripts;
 mod sealer;
 mod server;

@@ -104,6 +104,8 @@ impl CertificateLoader<CertificateDecryptor> {
                 versions,
             )
             .await;
+            self.source.unreadable = keys.unreadable().clone();
+            let source = &self.source;
             let live = match Live::open(source.clone(), Arc::new(build)).await {
                 // The cluster may have lost the whole certificate.
                 Err(missing @ CertificateLoadError::Missing { .. }) => {

@@ -58,6 +58,7 @@ impl CertificatesClient {
 
 impl CertificateLoader<CertificateEncryptor> {
     /// Loads the certificate. Fails if it is missing or not for encryption, or if neither a server nor the cache has it.
+    /// If the cluster has lost a certificate that the cache has had, only encryption fails.
     pub async fn open(self) -> Result<CertificateEncryptor, CertificateLoadError> {
         self.load().await
     }
@@ -82,9 +83,11 @@ impl CertificateLoader<CertificateEncryptor> {
             keys.review_at_start(live.mirror()).await;
             let trial = live.load().value.as_ref().map(|it| it.seal(&[]));
             match trial {
-                None => Err(CertificateLoadError::Missing { name }),
-                // The service can do its other work until the renewal arrives.
-                Some(Ok(_) | Err(EnvelopeError::Certificate(CertificateError::Expired { .. }))) => {
+                None if keys.absent().is_empty() => Err(CertificateLoadError::Missing { name }),
+                // The service can do its other work until the lost certificate or the renewal arrives.
+                None
+                | Some(Ok(_) | Err(EnvelopeError::Certificate(CertificateError::Expired { .. }))) =>
+                {
                     let mut task = JoinSet::new();
                     task.spawn(hold(name.clone(), live.mirror().clone(), keys));
                     Ok(CertificateEncryptor {

@@ -20,9 +20,10 @@ use super::{
 };
 use crate::{
     CacheStatus, Client, KeptMirror, KeptMirrorError, Mirror, MirrorOptions, MirrorReveal,
-    ReadError, Secret, StartPolicy,
+    MirrorView, RangeOptions, ReadError, Secret, StartPolicy,
     config::{
         cache::{Review, SavedState},
+        held_keys::UnreadableFiles,
         mirror::{ChangeReceiver, MirrorSnapshot},
     },
 };
@@ -79,6 +80,7 @@ pub(super) struct LiveSource {
     pub(super) reports: bool,
     pub(super) usage: Usage,
     pub(super) instance: Option<String>,
+    pub(super) unreadable: UnreadableFiles,
 }
 
 /// What a process does with a certificate, which tells the cluster when to wait for it.
@@ -100,6 +102,7 @@ struct Shared<T> {
     in_use: ArcSwap<Version<T>>,
     /// Why a newer version is not used.
     problem: Mutex<Option<String>>,
+    unreadable: UnreadableFiles,
     processed: watch::Sender<Processed>,
     /// When each version was last used, by its fingerprint.
     uses: Mutex<BTreeMap<String, String>>,
@@ -146,7 +149,7 @@ impl<T: Send + Sync + 'static> Live<T> {
                     max_age: Duration::MAX,
                 };
                 match source.open(cached, &build, None).await {
-                    Ok(opened) if !opened.is_withdrawn(&source.client).await => Ok(opened),
+                    Ok(opened) if !opened.is_withdrawn(&source).await => Ok(opened),
                     _ => Err(error),
                 }
             }
@@ -164,6 +167,7 @@ impl<T: Send + Sync + 'static> Live<T> {
         let shared = Arc::new(Shared {
             in_use: ArcSwap::from_pointee(first),
             problem: Mutex::new(None),
+            unreadable: source.unreadable,
             processed: watch::Sender::new(Processed::of(&state)),
             uses: Mutex::default(),
         });
@@ -230,12 +234,22 @@ impl<T: Send + Sync + 'static> Live<T> {
 
 impl<T> Opened<T> {
     /// Whether the cached version was revoked or destroyed while the service was stopped. The cache then loses it.
-    async fn is_withdrawn(&self, client: &Client) -> bool {
+    async fn is_withdrawn(&self, source: &LiveSource) -> bool {
+        let client = &source.client;
         let review = SavedState::of(&self.state).review(client, &[]).await;
         let is_withdrawn = !matches!(review, Review::Unchanged);
         if let Some(kept) = self.kept.as_ref().filter(|_| is_withdrawn) {
-            let empty = SavedState::new(self.state.view.revision(), &[], std::iter::empty());
-            kept.save(&empty.snapshot()).await;
+            // A state that the cluster never had would look like a lost history at the next start.
+            let now = client
+                .range_all(&*source.prefix, RangeOptions::default())
+                .await;
+            let (revision, entries) = match now {
+                Ok(page) => (page.revision, page.entries),
+                Err(_) => (self.state.view.revision(), Vec::new()),
+            };
+            let view = MirrorView::of(entries.into_iter().map(Arc::new), revision..=revision);
+            let state = SavedState::new(revision, &[Arc::new(view)], std::iter::empty());
+            kept.save(&state.snapshot()).await;
         }
         is_withdrawn
     }

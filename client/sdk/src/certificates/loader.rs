@@ -54,6 +54,7 @@ impl<T> CertificateLoader<T> {
                 reports: true,
                 usage: Usage::Tls,
                 instance: None,
+                unreadable: Default::default(),
             },
             #[cfg(feature = "hsm")]
             security_module: None,

@@ -44,8 +44,19 @@ pub struct HeldKeys {
     /// Those whose loss the cluster has recorded. They are offered until it closes the record.
     lost: BTreeSet<KeyId>,
     review_at: Instant,
-    /// The files that were set aside and do not open.
-    unreadable: Vec<PathBuf>,
+    unreadable: UnreadableFiles,
+}
+
+/// The files of versions that were set aside and do not open.
+#[derive(Clone, Default)]
+pub(crate) struct UnreadableFiles(Vec<PathBuf>);
+
+impl UnreadableFiles {
+    /// Names one of them after a restore, when it may have a lost version.
+    pub(crate) fn problem(&self, mirror: &Mirror) -> Option<String> {
+        let path = self.0.iter().find(|path| path.exists())?;
+        (mirror.revision() >= RESTORED_REVISION).then(|| format!("{} {UNREADABLE}", path.display()))
+    }
 }
 
 /// For readers, which never wait.
@@ -150,7 +161,7 @@ impl HeldKeys {
             absent: BTreeSet::new(),
             lost: BTreeSet::new(),
             review_at: Instant::now(),
-            unreadable: Vec::new(),
+            unreadable: UnreadableFiles::default(),
         }
     }
 
@@ -165,7 +176,7 @@ impl HeldKeys {
         for (path, state) in cache.blocking(|cache| Ok(cache.load_set_aside())).await? {
             let Some(state) = state else {
                 tracing::warn!("{} {UNREADABLE}", path.display());
-                self.unreadable.push(path);
+                self.unreadable.0.push(path);
                 continue;
             };
             let mut keys = keys_in(&SavedState::of_cached(&state));
@@ -279,10 +290,8 @@ impl HeldKeys {
             .await;
     }
 
-    /// Names a file that may have a lost version, but does not open.
-    pub(crate) fn problem(&self) -> Option<String> {
-        let path = self.unreadable.iter().find(|path| path.exists())?;
-        Some(format!("{} {UNREADABLE}", path.display()))
+    pub(crate) fn unreadable(&self) -> &UnreadableFiles {
+        &self.unreadable
     }
 
     /// The marks that keep retired versions here.
@@ -379,3 +388,5 @@ const UNREADABLE: &str = "may have the last copy of an encryption key, but is da
                           the earlier context, or delete the file if no key was lost";
 const REVIEW_INTERVAL: Duration = Duration::from_secs(2);
 const TIMEOUT: Duration = Duration::from_secs(5);
+/// A cluster below this revision was never restored or recovered.
+const RESTORED_REVISION: u64 = 1 << 32;

@@ -91,10 +91,7 @@ impl Follower {
             None => Report::applied(subject, self.complete),
         };
         let problem = mirror.problem().or(cache.and_then(|cache| cache.problem));
-        let unreadable = self
-            .keys
-            .problem()
-            .filter(|_| mirror.revision() >= RESTORED_REVISION);
+        let unreadable = self.keys.unreadable().problem(mirror);
         report.detail = problem.or(unreadable).unwrap_or_default();
         report.age = Some(mirror.age()).filter(|age| *age != Duration::MAX);
         report.offline = mirror.origin() == Origin::Disk;
@@ -142,8 +139,6 @@ pub(super) fn versions(name: &TransitName, state: &MirrorSnapshot) -> Vec<HeldKe
     state.view.iter().filter_map(version).collect()
 }
 
-/// A cluster below this revision was never restored or recovered.
-const RESTORED_REVISION: u64 = 1 << 32;
 const SAVE_INTERVAL: Duration = Duration::from_millis(100);
 /// Unchanged reports are not sent again.
 const INTERVAL: Duration = Duration::from_secs(2);

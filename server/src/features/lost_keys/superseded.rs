@@ -74,9 +74,12 @@ pub(crate) fn of_certificate(state: &State, name: &CertificateName) -> Option<Ne
     )
 }
 
-pub(super) fn findings(state: &State) -> impl Iterator<Item = Finding> {
-    let named = transit::names(state).into_iter().filter_map(|name| {
-        let need = of_named_key(state, &transit::read(state, &name).ok()?)?;
+pub(super) fn findings(state: &State, loss: LastLoss) -> impl Iterator<Item = Finding> {
+    // A version that has waited since before a loss may have been activated in the lost history.
+    let waits_since = move |written: u64| loss.follows(written).then_some(Need::Activation);
+    let named = transit::names(state).into_iter().filter_map(move |name| {
+        let key = transit::read(state, &name).ok()?;
+        let need = of_named_key(state, &key).or_else(|| waits_since(key.pending()?.1))?;
         let solution = match need {
             Need::FreshVersion => format!("kvctl transit rotate {name}"),
             Need::Activation => format!("kvctl transit show {name}"),
@@ -86,8 +89,10 @@ pub(super) fn findings(state: &State) -> impl Iterator<Item = Finding> {
                 .visible_to(Visibility::Prefix(name.prefix().into())),
         )
     });
-    let certificates = stored::names(state).into_iter().filter_map(|name| {
-        let need = of_certificate(state, &name)?;
+    let certificates = stored::names(state).into_iter().filter_map(move |name| {
+        let next = state.get(name.next(Certificate).as_bytes());
+        let need =
+            of_certificate(state, &name).or_else(|| waits_since(next?.meta.revision.get()))?;
         let solution = match (need, stored::settings(state, &name)?.source) {
             (Need::Activation, _) => format!("kvctl certificate status {name}"),
             (_, CertificateSource::Import) => {

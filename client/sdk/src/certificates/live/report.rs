@@ -69,6 +69,7 @@ impl VersionReporter {
                 detail: mirror
                     .problem()
                     .or_else(|| kept?.cache_status().problem)
+                    .or_else(|| shared.unreadable.problem(mirror))
                     .unwrap_or_default(),
                 ..Report::applied(subject, processed.applied)
             },

@@ -162,7 +162,8 @@ async fn warn_about_users(session: &Session, client: &Client, id: &KeyId) {
         Err(error) => format!("identities that cannot be listed ({error})"),
     };
     session.output.warn(format_args!(
-        "{id} will be available to {users}; a restore undoes revocations, so repeat those with `kvctl identity revoke`"
+        "{id} will be available to {users}; a restore undoes revocations, so first repeat those with `kvctl identity revoke`. \
+         If you revoke an identity later, also rotate the key or renew the certificate"
     ));
 }
 
