@@ -2,6 +2,7 @@
 
 mod connection;
 mod item;
+mod retry;
 pub(crate) mod seen;
 
 use std::{
@@ -10,17 +11,14 @@ use std::{
 };
 
 use futures::StreamExt as _;
-use holdfast_proto::{Backoff, KeyRange, Revision, v1};
+use holdfast_proto::{KeyRange, Revision, v1};
 use tonic::Status;
 
 use self::{connection::Connection, seen::Seen};
 use crate::{
     Client, Entry, WatchError, WatchOptions,
-    error::Failure,
     kv::entry::{InvalidResponse, entries},
-    reason::{self, FailureClass, Reason, describe},
     transport::{
-        circuit::jittered,
         node::{Needs, Node, Route},
         response_meta::{Origin, ResponseMeta},
     },
@@ -34,7 +32,7 @@ pub use self::item::{EventKind, WatchEvent, WatchItem};
 /// connection it continues from there at any node. If that revision was compacted in the meantime,
 /// the server sends the current state of the range, which is delivered as [`WatchItem::Reset`].
 ///
-/// If the cluster has lost the history that was delivered, [`Watch::next`] fails with [`Reason::Reverted`]. After
+/// If the cluster has lost the history that was delivered, [`Watch::next`] fails with [`crate::Reason::Reverted`]. After
 /// [`crate::FleetClient::accept_revert`], the next call returns a [`WatchItem::Reset`], whose revision may be lower.
 ///
 /// ```no_run
@@ -209,6 +207,13 @@ impl Watch {
         &self.seen.wire
     }
 
+    /// Forgives the silence so far, for a caller that decides by itself when to leave a node.
+    pub(crate) fn stay(&mut self) {
+        if let Some(connection) = &mut self.connection {
+            connection.heard_at = Instant::now();
+        }
+    }
+
     /// Continues with a snapshot from another node.
     pub(crate) fn start_over(&mut self) {
         self.change_node();
@@ -263,7 +268,9 @@ impl Watch {
             } else {
                 opening + silence
             };
-            match tokio::time::timeout(timeout, connection.next()).await {
+            // Not from now on, because a caller may cancel this call more often than that.
+            let left = timeout.saturating_sub(connection.heard_at.elapsed());
+            match tokio::time::timeout(left, connection.next()).await {
                 Ok(Some(received)) => return received,
                 Ok(None) => self.connection = None,
                 Err(_) => {
@@ -425,59 +432,6 @@ impl Watch {
             Cursor::Snapshot => Cursor::Snapshot,
         };
     }
-
-    /// Handles a lost connection and waits before the next attempt. Returns an error if the watch
-    /// has ended.
-    async fn recover(&mut self, status: Status) -> Result<(), WatchError> {
-        let node = self.connection.take().map(|connection| connection.node);
-        let node = node.or_else(|| self.avoid.take());
-        let since = *self.failing_since.get_or_insert_with(Instant::now);
-        self.failures += 1;
-        self.met_stranger = reason::is_from_stranger(&status);
-        let nodes = self.client.nodes();
-        self.timeouts += u32::from(status.code() == tonic::Code::DeadlineExceeded);
-        if Reason::of(&status) == Reason::Reverted {
-            self.seen
-                .record_refusal(reason::found(&status).map_or(0, Revision::get));
-            nodes.forget_versions();
-        }
-        let class = match &node {
-            Some(node) => node.classify(&status),
-            None => reason::classify(&status),
-        };
-        if class == FailureClass::Final {
-            return Err(Failure::Refused(status).into());
-        }
-        let last = match &node {
-            Some(node) => format!("{}: {}", node.address(), describe(&status)),
-            None => describe(&status),
-        };
-        let all = nodes.len() as u32;
-        if class == FailureClass::Untrusted && self.failures >= all {
-            return Err(WatchError::Unauthorized { message: last });
-        }
-        if let Some(node) = &node {
-            if !reason::node_is_healthy(&status) {
-                nodes.record_unreachable(node, self.connecting_since);
-            }
-            node.doubt_majority();
-            node.note_watch_failure(describe(&status));
-            tracing::debug!(last, "watch interrupted");
-        }
-        self.avoid = node;
-        let waited = since.elapsed();
-        if self
-            .options
-            .give_up_after
-            .is_some_and(|limit| waited >= limit)
-        {
-            return Err(WatchError::Unreachable { waited, last });
-        }
-        if self.failures >= all {
-            tokio::time::sleep(jittered(BACKOFF.pause(self.failures / all))).await;
-        }
-        Ok(())
-    }
 }
 
 impl std::fmt::Debug for Watch {
@@ -494,5 +448,3 @@ fn invalid(error: InvalidResponse) -> WatchError {
         message: error.to_string(),
     }
 }
-
-const BACKOFF: Backoff = Backoff::from_millis(20, 1_000);

@@ -61,6 +61,30 @@ async fn a_watch_leaves_a_frozen_node() {
 }
 
 #[tokio::test]
+async fn a_watch_that_is_cancelled_often_leaves_a_frozen_node() {
+    let cluster = Cluster::start(2);
+    let client = cluster.client(|_| {});
+    let mut watch = client.watch(KeyRange::all(), fast_options());
+    watch.established().await.unwrap();
+    for silent in [0, 1] {
+        cluster.nodes[silent].set_behavior(Behavior::Frozen);
+        cluster.shared.write("a", "b");
+        let receiving = async {
+            loop {
+                let item = tokio::time::timeout(Duration::from_millis(20), watch.next()).await;
+                if let Ok(Ok(WatchItem::Events { .. })) = item {
+                    break;
+                }
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(30), receiving)
+            .await
+            .unwrap();
+        cluster.nodes[silent].set_behavior(Behavior::Normal);
+    }
+}
+
+#[tokio::test]
 async fn a_compacted_start_yields_the_current_state() {
     let cluster = Cluster::start(1);
     let client = cluster.client(|_| {});

@@ -59,6 +59,7 @@ impl Follower {
                 self.prefix.clone(),
             )));
             loop {
+                self.watch.stay();
                 tokio::select! {
                     item = self.watch.next() => {
                         hedging = None;

@@ -4,7 +4,10 @@
 //! A task therefore takes them as they arrive. If the program does not read them, the task ends the stream after
 //! a few, and the watch continues from its cursor when it is read again.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use holdfast_proto::v1::{self, watch_request::Request};
 use tokio::sync::mpsc;
@@ -21,6 +24,8 @@ pub(super) struct Connection {
     responses: mpsc::Receiver<Result<v1::WatchResponse, Status>>,
     /// Whether the server has confirmed the watch.
     pub(super) created: bool,
+    /// When it was opened, or has last delivered a message.
+    pub(super) heard_at: Instant,
     requests: mpsc::Sender<v1::WatchRequest>,
 }
 
@@ -64,6 +69,7 @@ impl Connection {
             node,
             responses: received,
             created: false,
+            heard_at: Instant::now(),
             requests,
         }
     }
@@ -71,7 +77,9 @@ impl Connection {
     /// The next message. `None`: the program had stopped reading or the connection was replaced, so the watch has to be
     /// opened again.
     pub(super) async fn next(&mut self) -> Option<Result<v1::WatchResponse, Status>> {
-        self.responses.recv().await
+        let response = self.responses.recv().await;
+        self.heard_at = Instant::now();
+        response
     }
 
     pub(super) fn request_progress(&self) {
