@@ -35,6 +35,28 @@ fn tls(node: &Node) -> NodeTls {
     node.dir().tls(SystemTime::now()).unwrap()
 }
 
+/// The folder of a removed member, started at the address of its successor with the same name, has acknowledged writes for it.
+#[tokio::test]
+async fn a_node_answers_nothing_that_is_meant_for_another_member() {
+    let nodes = Nodes::one().await;
+    let node = &nodes.all[0];
+    let dialer = PeerDialer::new(tls(node));
+    for (offset, answers) in [(0, true), (1, false)] {
+        let meant = PeerNode {
+            id: holdfast_proto::NodeId(node.replica().id().0 + offset),
+            name: node.name().to_string(),
+            address: node.address().to_string(),
+        };
+        let channel = dialer.channel(&meant, Purpose::Heartbeat).unwrap();
+        let mut raft = holdfast_proto::peer::v1::raft_client::RaftClient::new(channel);
+        let answer = raft
+            .ping(holdfast_proto::peer::v1::PingRequest::default())
+            .await;
+        assert_eq!(answer.is_ok(), answers, "{answer:?}");
+    }
+    nodes.shutdown().await;
+}
+
 #[tokio::test]
 async fn a_learner_receives_the_ca_key_only_after_promotion() {
     let mut nodes = Nodes::one().await;

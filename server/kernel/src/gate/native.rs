@@ -12,6 +12,7 @@ use super::{POLICY_TIMEOUT, Protocol, generation, method::Method, witness};
 use crate::{
     access::{Caller, Required},
     context::NodeContext,
+    identity::tls::dial,
     status::Reason,
 };
 
@@ -43,6 +44,13 @@ impl Protocol for Native {
 
     fn refusal(&self, method: &Method, headers: &HeaderMap) -> Option<Status> {
         let (context, cluster) = (&self.0, &*self.0.cluster);
+        // Otherwise its vote or its acknowledgement would count for that member.
+        if let Some(meant) = dial::addressee_of(headers).filter(|meant| *meant != context.id) {
+            return Some(Status::unavailable(format!(
+                "member {} answers in place of member {meant}; start that one with its own folder",
+                context.id
+            )));
+        }
         if let Some(why) = context.fence.reason()
             && !method.is_served_when_fenced
         {

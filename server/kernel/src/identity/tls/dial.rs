@@ -75,7 +75,8 @@ impl Dial for PeerDialer {
         let (addresses, listed) = (self.addresses.clone(), peer.clone());
         let find = move || addresses.of(&listed.name, &listed.address);
         let config = self.tls.client_config(&name);
-        let channel = connect_to_any(&peer.address, find, config, purpose, self.generation);
+        let agent = format!("{AGENT}{} {ADDRESSEE}{}", self.generation, peer.id.0);
+        let channel = connect_to_any(&peer.address, find, config, purpose, agent);
         let channel = channel.map_err(|error| failed(error.to_string()))?;
         let cached = Cached {
             name: peer.name.clone(),
@@ -108,16 +109,29 @@ pub(crate) fn connect_as_node(
 ) -> Result<Channel, tonic::transport::Error> {
     let only: Vec<Arc<str>> = vec![address.into()];
     let find = move || only.clone();
-    connect_to_any(address, find, config, Purpose::Heartbeat, generation)
+    connect_to_any(
+        address,
+        find,
+        config,
+        Purpose::Heartbeat,
+        format!("{AGENT}{generation}"),
+    )
 }
 
 /// The generation of the node that has sent a request. It is in the user agent, which a channel adds to every request.
 pub(crate) fn generation_of(headers: &http::HeaderMap) -> u64 {
-    let named = || {
-        let agent = headers.get(http::header::USER_AGENT)?.to_str().ok()?;
-        agent.strip_prefix(AGENT)?.split(' ').next()?.parse().ok()
-    };
-    named().unwrap_or(0)
+    number_after(AGENT, headers).unwrap_or(0)
+}
+
+/// The member for which a request is meant. Its name and address may belong to an earlier or later member, too.
+pub(crate) fn addressee_of(headers: &http::HeaderMap) -> Option<NodeId> {
+    number_after(ADDRESSEE, headers).map(NodeId)
+}
+
+fn number_after(product: &str, headers: &http::HeaderMap) -> Option<u64> {
+    let agent = headers.get(http::header::USER_AGENT)?.to_str().ok()?;
+    let number = agent.split(' ').find_map(|word| word.strip_prefix(product));
+    number?.parse().ok()
 }
 
 /// Like [`connect`], at whichever of the addresses that `find` returns for each connection.
@@ -126,7 +140,7 @@ fn connect_to_any(
     find: impl Fn() -> Vec<Arc<str>> + Send + Sync + 'static,
     config: Arc<ClientConfig>,
     purpose: Purpose,
-    generation: u64,
+    user_agent: String,
 ) -> Result<Channel, tonic::transport::Error> {
     let ping_timeout = match purpose {
         Purpose::Heartbeat => CONNECT_TIMEOUT,
@@ -134,7 +148,7 @@ fn connect_to_any(
     };
     // `http`, because the connector below adds TLS.
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
-        .and_then(|endpoint| endpoint.user_agent(format!("{AGENT}{generation}")))?
+        .and_then(|endpoint| endpoint.user_agent(user_agent))?
         .connect_timeout(CONNECT_TIMEOUT)
         .http2_keep_alive_interval(KEEP_ALIVE)
         .keep_alive_timeout(ping_timeout)
@@ -175,6 +189,7 @@ async fn open(
 }
 
 const AGENT: &str = "holdfast-generation/";
+const ADDRESSEE: &str = "holdfast-to/";
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// A ping waits behind the data of a whole flow-control window, which is 1 MiB.
