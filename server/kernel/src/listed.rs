@@ -7,7 +7,11 @@
 pub mod greeting;
 pub(crate) mod unlisted;
 
+use std::net::SocketAddr;
+
+use futures::future::join_all;
 use holdfast_core::TokenDigest;
+use holdfast_os::net;
 
 use crate::{
     dir::{DirError, NodeDir, starts::Site},
@@ -102,26 +106,51 @@ impl ReplicaList {
     }
 
     /// Whether a folder is a copy: it has had another secret, and none of these addresses.
-    pub fn is_copy(&self, dir: &NodeDir) -> Result<bool, DirError> {
-        let is_listed = |address: &String| self.addresses.contains(address);
+    pub async fn is_copy(&self, dir: &NodeDir) -> Result<bool, DirError> {
         // `kvd set-address` has declared a move.
-        if dir.moved_peers()?.values().any(is_listed) {
+        if dir
+            .moved_peers()?
+            .values()
+            .any(|it| self.addresses.contains(it))
+        {
             return Ok(false);
         }
-        if let Some(site) = dir.starts()?.site {
-            let has_secret = site.secret_digest == self.site().secret_digest;
-            return Ok(!has_secret && !site.addresses.iter().any(is_listed));
-        }
-        // In a folder of an earlier release, the id shows the secret, unless the cluster has got another CA.
-        let (stored, members) = (dir.configuration(), dir.last_members());
-        let public_key = dir.authority_public_key()?;
-        let has_founded = |key| derived_cluster_id(key, &public_key) == stored.cluster_id;
-        let own = members
-            .get(stored.name.as_str())
-            .unwrap_or(&stored.advertise);
-        let has_address = members.values().chain([own]).any(is_listed);
-        Ok(!self.spellings.iter().any(has_founded) && !has_address)
+        let (has_secret, earlier) = match dir.starts()?.site {
+            Some(site) => (
+                site.secret_digest == self.site().secret_digest,
+                site.addresses,
+            ),
+            // The id shows the secret, unless the cluster has got another CA or has had no secret.
+            None => {
+                let (stored, mut members) = (dir.configuration(), dir.last_members());
+                let public_key = dir.authority_public_key()?;
+                let has_founded = |key| derived_cluster_id(key, &public_key) == stored.cluster_id;
+                let own = members.entry(stored.name.to_string());
+                own.or_insert_with(|| stored.advertise.clone());
+                (
+                    self.spellings.iter().any(has_founded),
+                    members.into_values().collect(),
+                )
+            }
+        };
+        Ok(!has_secret && !overlap(&earlier, &self.addresses).await)
     }
+}
+
+/// Whether two lists have an address in common, in whichever spelling.
+async fn overlap(first: &[String], second: &[String]) -> bool {
+    if first.iter().any(|address| second.contains(address)) {
+        return true;
+    }
+    let (first, second) = tokio::join!(look_up_all(first), look_up_all(second));
+    // Many machines map their own name to loopback.
+    let mut common = first.iter().filter(|address| second.contains(address));
+    common.any(|address| !address.ip().is_loopback())
+}
+
+async fn look_up_all(addresses: &[String]) -> Vec<SocketAddr> {
+    let found = join_all(addresses.iter().map(|address| net::look_up(address))).await;
+    found.into_iter().flatten().flatten().collect()
 }
 
 /// A name that is unique in the list: `10-0-0-1-7101` for `10.0.0.1:7101`.
@@ -144,3 +173,19 @@ fn token_secret(key: &[u8; 32], address: &str) -> [u8; 16] {
 }
 
 const MAX_NAME_LENGTH: usize = 63;
+
+#[cfg(test)]
+mod tests {
+    use super::overlap;
+
+    #[tokio::test]
+    async fn addresses_are_compared_after_their_look_up() {
+        let overlaps = async |first: &str, second: &str| {
+            overlap(&[first.to_owned()], &[second.to_owned()]).await
+        };
+        assert!(overlaps("[2001:db8::1]:7101", "[2001:db8:0::1]:7101").await);
+        assert!(!overlaps("192.0.2.1:7101", "192.0.2.1:7102").await);
+        assert!(overlaps("localhost:7101", "localhost:7101").await);
+        assert!(!overlaps("localhost:7101", "127.0.0.1:7101").await);
+    }
+}

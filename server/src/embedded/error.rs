@@ -40,7 +40,7 @@ pub enum EmbeddedError {
         last: String,
     },
     /// The recovery secret cannot be used.
-    #[error("the secret given to `recovery_secret` {0}; generate one with `openssl rand -hex 32`")]
+    #[error("the recovery secret {0}; generate one with `openssl rand -hex 32`")]
     RecoverySecret(&'static str),
     /// The new address of this replica is that of another member.
     #[error(
@@ -56,8 +56,8 @@ pub enum EmbeddedError {
     /// The secret and all addresses differ from those with which the folder has run.
     #[error(
         "{} is a copy from another cluster, because its secret and all addresses of its list have changed; no other node was \
-         contacted. To make it a cluster of its own, call `Embedded::recover` or run `kvd recover` on one copy, and start the other \
-         replicas with empty folders. To move the cluster instead, change the addresses and the secret at separate starts",
+         contacted. If it is the original, first start it with the new secret and its earlier addresses. To make a copy a cluster \
+         of its own, call `Embedded::recover` or run `kvd recover` on it, and start the other replicas with empty folders",
         .0.display()
     )]
     Copy(PathBuf),

@@ -54,7 +54,7 @@ impl Embedded {
                 .list()
                 .map_err(|error| RecoverError::List(Box::new(error)))?;
             if let Some(list) = &list
-                && self.note_if_copy(&dir, list)?
+                && self.note_if_copy(&dir, list).await?
             {
                 return Recovery::examine(dir).await;
             }
@@ -78,8 +78,12 @@ impl Embedded {
     }
 
     /// Returns whether the folder is a copy, and stores that for its recovery.
-    pub(super) fn note_if_copy(&self, dir: &NodeDir, list: &ReplicaList) -> Result<bool, DirError> {
-        let is_copy = list.founding == Founding::Unanimous && list.is_copy(dir)?;
+    pub(super) async fn note_if_copy(
+        &self,
+        dir: &NodeDir,
+        list: &ReplicaList,
+    ) -> Result<bool, DirError> {
+        let is_copy = list.founding == Founding::Unanimous && list.is_copy(dir).await?;
         let place = Place {
             listen: self.listen_address(),
             advertise: list.own.clone(),

@@ -116,20 +116,17 @@ fn next_step(state: &State, key: &RecoveryKey) -> Option<Step> {
     let Some(recovery) = state.recovery() else {
         return Some(Step::SetKey(None));
     };
+    let was_granted = state.access().role(GRANTED).is_some();
     if recovery.verified_at.is_none() {
         if is_same(recovery, key) {
             return Some(Step::Verify(recovery.clone()));
         }
-        // With secrets, an earlier key was verified, and an administrator is replacing it.
-        if state.wraps_after(None).next().is_none() {
+        // After the grant or with secrets, an earlier key was verified, and an administrator is replacing it.
+        if !was_granted && state.wraps_after(None).next().is_none() {
             return Some(Step::SetKey(Some(recovery.clone())));
         }
     }
-    state
-        .access()
-        .role(GRANTED)
-        .is_none()
-        .then_some(Step::Grant)
+    (!was_granted).then_some(Step::Grant)
 }
 
 async fn take(step: Step, client: &Client, key: &RecoveryKey) -> Result<(), WriteError> {

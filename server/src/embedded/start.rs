@@ -37,7 +37,7 @@ impl Embedded {
             let Some(list) = list else {
                 return Ok((dir, None));
             };
-            if self.note_if_copy(&dir, &list)? {
+            if self.note_if_copy(&dir, &list).await? {
                 let alone = knows_no_other_node(dir).await;
                 dir = alone.ok_or_else(|| EmbeddedError::Copy(self.dir.clone()))?;
             }

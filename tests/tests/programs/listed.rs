@@ -85,6 +85,14 @@ async fn a_node_finds_its_own_entry_and_a_passphrase_protects_its_new_folder() {
     let mut command = site.command(0);
     command.args(["--members", &site.addresses[0]]);
     command.env("HOLDFAST_PASSPHRASE", "a long passphrase");
+    let mut empty = site.command(0);
+    empty
+        .args(["--members", &site.addresses[0]])
+        .env("HOLDFAST_PASSPHRASE", "");
+    program::run(&mut empty.into())
+        .await
+        .fails(1, &["is empty"]);
+    assert!(!site.folder.join("n0/node.toml").exists());
     let mut node = Process::spawn(&mut command, &site.folder.join("n0.log")).unwrap();
     site.until_answers(0, "/readyz", 200).await;
     node.kill();
@@ -102,6 +110,7 @@ async fn unusable_settings_are_refused_before_anything_is_written() {
     for (option, value, words) in [
         ("--members", "nobody.invalid:7101", "--advertise"),
         ("--members", "127.0.0.1:1,127.0.0.1:2", "--advertise"),
+        ("--members", "n1,n2", "HOST:PORT"),
         ("--advertise", "127.0.0.1:1", "not among"),
         ("--cluster-secret-file", SECRET, "--cluster-secret-file"),
         ("--cluster-secret-file", "/dev/zero", "4096 bytes"),

@@ -44,8 +44,10 @@ pub(crate) async fn run(context: Arc<NodeContext>) {
 
 /// Only settings that work count. Otherwise a copy would go unnoticed if it got its list first, and then its secret.
 async fn remember_site(context: &NodeContext, list: &ReplicaList) {
+    // Also before there is a majority, because that lets members change their addresses.
+    let mut named = context.read(replacement::named_after_address);
     drop(context.quorum.subscribe().wait_for(|has| *has).await);
-    let named = context.read(replacement::named_after_address);
+    named.extend(context.read(replacement::named_after_address));
     context.remember(|starts| {
         if starts.site.is_none() && !starts.by_token {
             starts.by_secret.extend(named);

@@ -12,7 +12,7 @@ use holdfast_kernel::identity::authority::host_of;
 use zeroize::Zeroizing;
 
 use super::{address, reachable};
-use crate::{cli::run::listed::ListOptions, listen::is_own_name};
+use crate::{cli::run::listed::ListOptions, embedded::BootstrapError, listen::is_own_name};
 
 #[derive(Debug, Args)]
 pub(super) struct ListArguments {
@@ -74,6 +74,9 @@ fn own_entry(members: &[String]) -> Result<String, String> {
         Ok(ip) => UdpSocket::bind((ip, 0)).is_ok(),
         Err(_) => is_own_name(host),
     };
+    if let Some(number) = members.iter().position(|it| address(it).is_err()) {
+        return Err(BootstrapError::Address(number + 1).to_string());
+    }
     let own = members.iter().filter(|it| host_of(it).is_some_and(is_own));
     match Vec::from_iter(own)[..] {
         [only] => Ok(only.clone()),

@@ -38,6 +38,9 @@ pub(crate) fn run(options: &RunOptions, list: &ListOptions) -> Result<(), Box<dy
     owner.make_permanent()?;
     let mut replica = list.replica(owner.path(), stored.as_ref());
     if let KeyUnlock::Passphrase(passphrase) = &unlock {
+        if passphrase.expose().is_empty() {
+            return Err("the passphrase is empty; set one, or unset HOLDFAST_PASSPHRASE".into());
+        }
         replica = replica.passphrase(str::from_utf8(passphrase.expose())?);
     }
     runtime()?.block_on(async {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use holdfast_server::client::Role;
+use holdfast_server::client::{NewRecovery, Role};
 
 use crate::site::{
     OTHER_SECRET, RECOVERY_SECRET, SECRET, Site, TIMEOUT, findings, in_time, start, until,
@@ -41,6 +41,41 @@ async fn ignored_arguments_are_findings_and_a_call_replaces_the_recovery_key() {
     let with = |secret| elsewhere.replica(0).recovery_secret(secret);
     assert!(with(RECOVERY_SECRET).restore(&backup).await.is_err());
     with(OTHER_SECRET).restore(&backup).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_start_does_not_undo_the_replacement_of_a_leaked_recovery_secret() {
+    let site = Site::new(1);
+    let replica = site.replica(0).recovery_secret(RECOVERY_SECRET);
+    let node = start(replica.clone()).await;
+    let stored = |node: &holdfast_server::Node| {
+        node.replica()
+            .store()
+            .read(|state| state.recovery().cloned())
+            .unwrap()
+    };
+    let other = Site::new(1);
+    let other = stored(&start(other.replica(0).recovery_secret(OTHER_SECRET)).await);
+    let unverified = NewRecovery {
+        set: other.set.clone(),
+        public_key: other.public_key.clone(),
+        shares: 1,
+        threshold: 1,
+        replaces: Some(stored(&node).set.clone()),
+    };
+    node.client()
+        .keyring()
+        .init_recovery(unverified)
+        .await
+        .unwrap();
+    node.shutdown().await;
+    let node = start(replica).await;
+    assert_eq!(stored(&node).set, other.set);
+    assert!(
+        findings(&node, "argument-ignored")
+            .await
+            .contains("recovery secret")
+    );
 }
 
 #[tokio::test]

@@ -51,7 +51,7 @@ pub(super) async fn prepare_join(
     if has_replaced_ca(&state) {
         return Err(Reason::NotPossible.status(
             "the cluster CA was replaced, so the shared secret admits no replica; pass a token of `client.cluster().create_token` or \
-             `kvctl member token` to `Embedded::join`",
+             `kvctl member token` to `Embedded::join` or `kvd join`",
         ));
     }
     if context.is_removed(key.der()) {
