@@ -42,6 +42,29 @@ async fn a_write_that_does_not_fit_is_refused_and_the_node_goes_on() {
     .unwrap();
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs root"]
+async fn a_killed_node_starts_on_a_full_disk() {
+    let mut cluster = Cluster::start_with(with_small_disks()).await.unwrap();
+    let client = cluster.client().await.unwrap();
+    let follower = cluster.follower(&client).await.unwrap();
+    cluster.kill(follower);
+    let filler = cluster.disk(follower).fill(0).unwrap();
+    cluster.run(follower).unwrap();
+    wait::until("its start", TIMEOUT, || async {
+        client
+            .cluster()
+            .status_local(cluster.address(follower))
+            .await
+            .ok()
+    })
+    .await
+    .unwrap();
+    std::fs::remove_file(filler).unwrap();
+    client.put("key", "value").await.unwrap();
+    cluster.wait_until_caught_up(&client).await.unwrap();
+}
+
 fn with_small_disks() -> ClusterOptions {
     ClusterOptions {
         disk_mebibytes: Some(150),

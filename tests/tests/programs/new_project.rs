@@ -96,16 +96,32 @@ async fn build_project(name: &str, main: &str) -> PathBuf {
     fs::write(project.join("src/main.rs"), main).unwrap();
 
     let target = binaries::profile_folder().with_file_name("new-projects");
-    for command in ["build", "test"] {
+    let code = project.join("code.ll");
+    let emit = format!("--emit=llvm-ir={}", code.display());
+    let with_code = ["rustc", "--", &emit, "-Ccodegen-units=1"];
+    for command in [&with_code[..], &["test"]] {
         run_cargo(command, project.path(), &target).await;
     }
+    // The program compiles the body of each `async fn` that it reaches, after each of its edits.
+    let functions = fs::read_to_string(code)
+        .unwrap()
+        .matches("\ndefine ")
+        .count();
+    println!("{name} compiles {functions} functions");
+    assert!(
+        functions < MAX_FUNCTIONS,
+        "return a boxed future from a plain function where it enters much code"
+    );
     target.join("debug").join(name)
 }
 
-async fn run_cargo(command: &str, project: &Path, target: &Path) {
+async fn run_cargo(command: &[&str], project: &Path, target: &Path) {
     let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     cargo.current_dir(project);
-    cargo.args([command, "--quiet", "--target-dir"]).arg(target);
+    cargo
+        .arg("--quiet")
+        .args(command)
+        .env("CARGO_TARGET_DIR", target);
     // Saves minutes and gigabytes.
     cargo.env("CARGO_PROFILE_DEV_DEBUG", "false");
     // Cargo has passed the variables of our settings to this test.
@@ -203,5 +219,6 @@ impl Instance {
 
 const KEY: &str = "billing/timeout_seconds";
 const TIMEOUT: Duration = Duration::from_secs(60);
+const MAX_FUNCTIONS: usize = 12_000;
 /// Includes the wait for the other test's build.
 const BUILD_TIMEOUT: Duration = Duration::from_secs(3_600);

@@ -40,6 +40,39 @@ fn snapshot_fails(store: &Store) {
 }
 
 #[test]
+fn the_rows_of_earlier_engines_are_deleted() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut subject = Subject::open(dir.path());
+    subject.put_values(1..=5);
+    subject.store.close();
+    let past = dir.path().join("past");
+    std::fs::create_dir(past.join("aside")).unwrap();
+    std::fs::remove_file(past.join("CONDITION")).unwrap();
+    subject.reopen(dir.path());
+    let folders = past
+        .read_dir()
+        .unwrap()
+        .filter(|it| it.as_ref().unwrap().path().is_dir());
+    assert_eq!(folders.count(), 1);
+    check_history(&subject.store, 5);
+}
+
+#[test]
+fn a_cancelled_snapshot_leaves_no_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut subject = Subject::open(dir.path());
+    subject.put_values(1..=5);
+    let job = subject.store.prepare_snapshot(Bytes::new());
+    subject.store.cancel_snapshots();
+    assert!(matches!(job.write(), Err(SnapshotError::Cancelled)));
+    assert_eq!(
+        dir.path().join("archive").read_dir().unwrap().count(),
+        1,
+        "only FORMAT"
+    );
+}
+
+#[test]
 fn history_is_rebuilt_after_a_write_error() {
     let (dir, engines) = (tempfile::tempdir().unwrap(), Engines::default());
     let mut subject = engines.open(dir.path());
