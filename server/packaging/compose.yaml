@@ -2,8 +2,10 @@
 
 x-node: &node
   image: holdfast
-  command: [kvd, run, --dir, /var/lib/holdfast, --http, "0.0.0.0:7201"]
+  # The node creates its folder in the volume, and so owns it whichever user it runs as.
+  command: [kvd, run, --dir, /var/lib/holdfast/node, --http, "0.0.0.0:7201"]
   environment:
+    HOLDFAST_NODE_DIR: /var/lib/holdfast/node
     HOLDFAST_MEMBERS: n1:7101,n2:7101,n3:7101
     HOLDFAST_CLUSTER_SECRET_FILE: /run/secrets/cluster
     HOLDFAST_RECOVERY_SECRET_FILE: /run/secrets/recovery
@@ -33,6 +35,6 @@ volumes:
 
 secrets:
   cluster:
-    file: secrets/cluster
+    file: ./secrets/cluster
   recovery:
-    file: secrets/recovery
+    file: ./secrets/recovery
