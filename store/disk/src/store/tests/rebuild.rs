@@ -43,7 +43,7 @@ fn snapshot_fails(store: &Store) {
 fn the_rows_of_earlier_engines_are_deleted() {
     let dir = tempfile::tempdir().unwrap();
     let mut subject = Subject::open(dir.path());
-    subject.put_values(1..=5);
+    subject.put_values(1..=20);
     subject.store.close();
     let past = dir.path().join("past");
     std::fs::create_dir(past.join("aside")).unwrap();
@@ -54,7 +54,7 @@ fn the_rows_of_earlier_engines_are_deleted() {
         .unwrap()
         .filter(|it| it.as_ref().unwrap().path().is_dir());
     assert_eq!(folders.count(), 1);
-    check_history(&subject.store, 5);
+    check_history(&subject.store, 20);
 }
 
 #[test]
