@@ -9,6 +9,9 @@
 //!   files of their own: they leak disk space, and if one cannot be written, sled never returns from its
 //!   next flush and blocks every database of the process.
 //! * Batches are small, since sled frees no memory during one.
+//! * Parts are read one by one. sled evicts pages only after thousands of accesses, and a range counts one for each leaf, so a
+//!   snapshot would load the whole database.
+//! * One thread reads and writes all parts, see `page_thread`.
 //! * Blocks get an empty row before their contents, see `reserve_blocks`.
 //! * Unfinished sled snapshots are deleted before the database is opened.
 //! * There is a single tree, and its asynchronous flush is never used.
@@ -17,6 +20,7 @@
 
 mod block;
 mod index;
+mod page_thread;
 #[cfg(test)]
 mod tests;
 
@@ -36,6 +40,7 @@ use parking_lot::{Mutex, RwLock};
 use self::{
     block::{Block, Fingerprint, decode_list, encode_list},
     index::Index,
+    page_thread::PageThread,
 };
 use super::{EngineError, HistoryEngine, HistoryReader, HistoryRow};
 
@@ -71,6 +76,7 @@ struct Shared {
     index: Arc<RwLock<Index>>,
     /// Recently read blocks by number. A number can be reused once its block was dropped.
     cache: Arc<Mutex<VecDeque<(u64, Bytes)>>>,
+    thread: PageThread,
 }
 
 impl SledHistory {
@@ -84,6 +90,7 @@ impl SledHistory {
                 tree,
                 index: Arc::new(RwLock::new(index)),
                 cache: Arc::default(),
+                thread: PageThread::start().map_err(|error| EngineError(error.to_string()))?,
             },
             reserved: 0,
         };
@@ -93,30 +100,22 @@ impl SledHistory {
 
     /// Writes encoded rows as new blocks, and adds them to the index once all are written.
     fn append(&mut self, rows: Vec<(Fingerprint, Bytes)>) -> Result<(), EngineError> {
-        let mut batch = sled::Batch::default();
-        let mut number = self.shared.index.read().next_block();
-        let mut added = Vec::new();
-        let mut close = |block: Block| {
-            for (part, bytes) in block.bytes.chunks(PART_BYTES).enumerate() {
-                // At most 148 parts: 1 MiB of value and 1 KiB of key.
-                batch.insert(&part_key(number, part as u16), bytes);
-            }
-            batch.insert(&list_key(number), encode_list(&block.list));
-            added.push((number, block.list));
-            number += 1;
-        };
+        let first = self.shared.index.read().next_block();
+        let mut blocks = Vec::new();
         let mut block = Block::default();
         for (print, row) in rows {
             block.push(print, &row);
             if block.is_full() {
-                close(std::mem::take(&mut block));
+                blocks.push(std::mem::take(&mut block));
             }
         }
         if !block.list.is_empty() {
-            close(block);
+            blocks.push(block);
         }
-        self.reserve_blocks(number)?;
-        guarded(|| self.shared.tree.apply_batch(batch))?;
+        self.reserve_blocks(first + blocks.len() as u64)?;
+        let added = self
+            .shared
+            .call(move |tree| write_blocks(tree, first, blocks))?;
         let mut index = self.shared.index.write();
         for (number, list) in added {
             index.add(number, &list);
@@ -170,21 +169,10 @@ impl SledHistory {
             cache.retain(|(number, _)| !blocks.contains(number));
         }
         for blocks in blocks.chunks(DROPPED_BLOCKS) {
-            guarded(|| self.remove_keys(blocks))?;
+            let blocks = blocks.to_vec();
+            self.shared.call(move |tree| remove_blocks(tree, &blocks))?;
         }
         Ok(())
-    }
-
-    /// In one batch, so that no parts stay without their list.
-    fn remove_keys(&self, blocks: &[u64]) -> sled::Result<()> {
-        let mut batch = sled::Batch::default();
-        for number in blocks {
-            batch.remove(&list_key(*number));
-            for key in self.shared.tree.range(parts(*number)).keys() {
-                batch.remove(key?);
-            }
-        }
-        self.shared.tree.apply_batch(batch)
     }
 
     /// Removes forgotten versions from the lists on disk.
@@ -296,6 +284,49 @@ fn parts(block: u64) -> std::ops::RangeInclusive<[u8; 11]> {
     part_key(block, 0)..=part_key(block, u16::MAX)
 }
 
+/// Numbers the blocks from `first` on. Returns each number with the block's list.
+fn write_blocks(
+    tree: &sled::Db,
+    first: u64,
+    blocks: Vec<Block>,
+) -> sled::Result<Vec<(u64, Vec<Fingerprint>)>> {
+    let mut batch = sled::Batch::default();
+    let mut added = Vec::new();
+    for (number, block) in (first..).zip(blocks) {
+        for (part, bytes) in block.bytes.chunks(PART_BYTES).enumerate() {
+            // At most 148 parts: 1 MiB of value and 1 KiB of key.
+            batch.insert(&part_key(number, part as u16), bytes);
+        }
+        batch.insert(&list_key(number), encode_list(&block.list));
+        added.push((number, block.list));
+    }
+    tree.apply_batch(batch)?;
+    Ok(added)
+}
+
+/// In one batch, so that no parts stay without their list.
+fn remove_blocks(tree: &sled::Db, blocks: &[u64]) -> sled::Result<()> {
+    let mut batch = sled::Batch::default();
+    for number in blocks {
+        batch.remove(&list_key(*number));
+        for key in tree.range(parts(*number)).keys() {
+            batch.remove(key?);
+        }
+    }
+    tree.apply_batch(batch)
+}
+
+fn read_parts(tree: &sled::Db, block: u64) -> sled::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    for part in 0..=u16::MAX {
+        match tree.get(part_key(block, part))? {
+            Some(part) => bytes.extend_from_slice(&part),
+            None => break,
+        }
+    }
+    Ok(bytes)
+}
+
 impl HistoryEngine for SledHistory {
     fn insert(&mut self, rows: &[Arc<HistoryRow>]) -> Result<(), EngineError> {
         let mut new = Vec::new();
@@ -328,19 +359,20 @@ impl HistoryEngine for SledHistory {
 }
 
 impl Shared {
+    fn call<T: Send + 'static>(
+        &self,
+        call: impl FnOnce(&sled::Db) -> sled::Result<T> + Send + 'static,
+    ) -> Result<T, EngineError> {
+        self.thread.run(&self.tree, call)
+    }
+
     /// The bytes of a block.
     fn block(&self, number: u64) -> Result<Bytes, EngineError> {
         let cached = |(cached, bytes): &(u64, Bytes)| (*cached == number).then(|| bytes.clone());
         if let Some(bytes) = self.cache.lock().iter().find_map(cached) {
             return Ok(bytes);
         }
-        let mut bytes = Vec::new();
-        guarded(|| {
-            for part in self.tree.range(parts(number)).values() {
-                bytes.extend_from_slice(&part?);
-            }
-            Ok(())
-        })?;
+        let bytes = self.call(move |tree| read_parts(tree, number))?;
         if bytes.is_empty() {
             return Err(EngineError("a block in the index is missing".to_owned()));
         }
