@@ -23,6 +23,7 @@ use holdfast_kernel::{
     feature::Feature,
     health::Survey,
     keyring::envelopes,
+    tasks::Rounds,
 };
 use holdfast_model::{
     cluster_version,
@@ -118,9 +119,10 @@ fn review(review: &mut Review<'_>) -> Result<(), Failure> {
 
 /// On the leader, replaces superseded versions, and activates each new version that all who decrypt have. Runs until the node stops.
 async fn run(context: Arc<NodeContext>) {
+    let mut rounds = Rounds::new(&context, POLL_INTERVAL);
     let activating = async {
         loop {
-            tokio::time::sleep(POLL_INTERVAL).await;
+            rounds.next().await;
             if !context.leadership().is_self_ready {
                 continue;
             }

@@ -7,12 +7,13 @@ use holdfast_core::Role;
 use holdfast_kernel::{
     context::NodeContext,
     dir::{CONTEXT, NodeDir},
+    tasks::Rounds,
 };
 
 /// Runs until the node stops.
 pub(crate) async fn run(context: Arc<NodeContext>, dir: Arc<NodeDir>) {
     let mut saved = Vec::new();
-    let mut ticks = holdfast_kernel::tasks::ticks(INTERVAL);
+    let mut rounds = Rounds::new(&context, INTERVAL);
     loop {
         let addresses: Vec<String> = context.read(|state| {
             let serving = state
@@ -30,7 +31,7 @@ pub(crate) async fn run(context: Arc<NodeContext>, dir: Arc<NodeDir>) {
             let _ = saving.await;
         }
         tokio::select! {
-            _ = ticks.tick() => {}
+            () = rounds.next() => {}
             () = context.closing.cancelled() => return,
         }
     }

@@ -13,13 +13,13 @@
 //! A suspicion alone changes nothing: [`crate::election`] needs a quorum that shares it. If that quorum is wrong,
 //! the only consequence is an unnecessary election, since reads do not rely on leases ([`crate::barrier`]).
 
-use std::{sync::Arc, time::Duration};
+use std::{future::pending, sync::Arc, time::Duration};
 
 use holdfast_proto::peer::v1 as wire;
 use openraft::{Instant as _, async_runtime::watch::WatchReceiver as _};
 use tokio::{
     sync::Notify,
-    time::{Instant, sleep},
+    time::{Instant, sleep, timeout},
 };
 
 use crate::{
@@ -56,47 +56,82 @@ impl FailureDetector {
     }
 
     pub(crate) async fn run(self) {
-        tokio::join!(self.measure_silence(), self.ping_when_due());
+        tokio::join!(self.observe(), self.ping_when_due());
     }
 
-    async fn measure_silence(&self) {
-        let interval = self.timing.heartbeat().min(MAX_INTERVAL);
-        let ping_after = (4 * self.timing.heartbeat()).min(self.timing.silence() / 2);
+    async fn observe(&self) {
+        let mut evidence = self.suspicion.subscribe();
         loop {
-            let began = Instant::now();
-            sleep(interval).await;
-            let Some(vote) = self.suspicion.evidence().vote else {
-                continue;
+            let vote = evidence.borrow().vote;
+            let observing = async {
+                match vote {
+                    Some(vote) if node_of(&vote) == *self.raft.node_id() => {
+                        self.watch_own_quorum(vote).await;
+                    }
+                    Some(vote) => self.measure_silence(vote).await,
+                    None => pending().await,
+                }
             };
-            if node_of(&vote) == *self.raft.node_id() {
-                self.check_own_quorum(vote);
-                continue;
-            }
-            // While this process was paused, it could not have heard anything.
-            let (silence, allowance) = self.suspicion.waited(began.elapsed().min(2 * interval));
-            if silence >= self.timing.silence() + allowance {
-                self.suspect(vote, "is silent");
-            } else if silence >= ping_after {
-                self.ping_due.notify_one();
+            tokio::select! {
+                biased;
+                _ = evidence.wait_for(|now| now.vote != vote) => {}
+                () = observing => {}
             }
         }
     }
 
-    fn check_own_quorum(&self, vote: Vote) {
-        let lease = self.timing.lease();
-        let has_quorum = {
-            let metrics = self.raft.metrics();
-            let metrics = metrics.borrow_watched();
-            let mut voters = metrics.membership_config.voter_ids();
-            let acknowledged = metrics.last_quorum_acked;
-            voters.all(|id| id == metrics.id) || acknowledged.is_some_and(|at| at.elapsed() < lease)
-        };
-        let is_new = self.suspicion.evidence().voted_at.elapsed() < lease;
+    /// Returns at the next sign of life. No timer fires while the heartbeats are on time.
+    async fn measure_silence(&self, vote: Vote) {
+        let mut pause = self.timing.late();
+        // The silence begins when a heartbeat is due.
+        let mut not_due = self.timing.heartbeat();
+        loop {
+            let began = Instant::now();
+            if timeout(pause, self.suspicion.sign_of_life()).await.is_ok() {
+                return;
+            }
+            // While this process was paused, it could not have heard anything.
+            let listened = began.elapsed().min(pause + self.resolution());
+            let (silence, allowance) = self.suspicion.waited(listened.saturating_sub(not_due));
+            if silence >= self.timing.silence() + allowance {
+                self.suspect(vote, "is silent");
+            } else {
+                self.ping_due.notify_one();
+            }
+            pause = self.resolution();
+            not_due = Duration::ZERO;
+        }
+    }
+
+    /// Returns when the verdict may have changed.
+    async fn watch_own_quorum(&self, vote: Vote) {
+        let lease_left = self.lease_left();
+        let has_quorum = !lease_left.is_zero();
+        let is_new = self.suspicion.evidence().voted_at.elapsed() < self.timing.lease();
         if vote.committed && has_quorum {
             self.suspicion.heard(vote);
         } else if !is_new && !has_quorum {
             self.suspect(vote, "is this node, and reaches no quorum");
         }
+        sleep(lease_left.max(self.resolution())).await;
+    }
+
+    /// How much longer the last answers of a quorum let this node lead.
+    fn lease_left(&self) -> Duration {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let mut voters = metrics.membership_config.voter_ids();
+        if voters.all(|id| id == metrics.id) {
+            return self.timing.lease();
+        }
+        match metrics.last_quorum_acked {
+            Some(at) => self.timing.lease().saturating_sub(at.elapsed()),
+            None => Duration::ZERO,
+        }
+    }
+
+    fn resolution(&self) -> Duration {
+        self.timing.heartbeat().min(MAX_RESOLUTION)
     }
 
     async fn ping_when_due(&self) {
@@ -153,4 +188,4 @@ impl FailureDetector {
 }
 
 /// The resolution with which silence is measured.
-const MAX_INTERVAL: Duration = Duration::from_millis(50);
+const MAX_RESOLUTION: Duration = Duration::from_millis(50);

@@ -14,6 +14,7 @@ use crate::{
     barrier::is_quorum,
     disk_space::shortage,
     membership::successor,
+    options::Timing,
     peer::log_check::LogCheck,
     server_state::ServerWatch,
     status::ReplicaStatus,
@@ -28,7 +29,7 @@ pub(crate) struct Heartbeats {
     pub(crate) store: Store,
     pub(crate) log: Log,
     pub(crate) log_check: Arc<LogCheck>,
-    pub(crate) interval: Duration,
+    pub(crate) timing: Timing,
 }
 
 impl Heartbeats {
@@ -36,6 +37,7 @@ impl Heartbeats {
     pub(crate) async fn run(self, mut server: ServerWatch) {
         let mut has_resigned = false;
         let mut full_since = None;
+        let mut last_entry = None;
         loop {
             while !server.borrow_and_update().state.is_leader() {
                 has_resigned = false;
@@ -48,8 +50,14 @@ impl Heartbeats {
             self.log_check.loss.observe(&metrics.borrow_watched());
             full_since = shortage(&self.log).map(|_| full_since.unwrap_or_else(Instant::now));
             has_resigned = has_resigned || self.resign(full_since).await;
-            let pause = sleep(self.interval);
-            if !has_resigned && let Ok(Err(_)) = timeout(self.interval, self.beat()).await {
+            let entry_before = std::mem::replace(&mut last_entry, self.log_check.last());
+            let interval = if last_entry == entry_before {
+                self.timing.idle_heartbeat()
+            } else {
+                self.timing.heartbeat()
+            };
+            let pause = sleep(interval);
+            if !has_resigned && let Ok(Err(_)) = timeout(interval, self.beat()).await {
                 return;
             }
             pause.await;

@@ -77,6 +77,7 @@ pub use errors::{
     BarrierError, ChangeError, InitializeError, ProposeError, SnapshotError, StartError,
 };
 pub use options::{Dial, DialError, PeerNode, Purpose, ReplicaOptions, Timing};
+pub use progress::StateChanges;
 pub use propose::Applied;
 pub use replica::Replica;
 pub use salvage::Salvaged;

@@ -72,7 +72,7 @@ pub struct DialError {
 /// pauses that were measured. A leader whose process has ended is suspected at once. Answers may take longer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timing {
-    /// Interval of heartbeats, milliseconds.
+    /// Interval of heartbeats, milliseconds. An idle leader extends it to 150 ms, but not beyond a quarter of the tolerated silence.
     pub heartbeat_ms: u64,
     /// The first part of the tolerated silence, milliseconds. Longer than a heartbeat interval.
     pub election_min_ms: u64,
@@ -107,6 +107,16 @@ impl Timing {
         Duration::from_millis(self.heartbeat_ms)
     }
 
+    /// The interval of heartbeats while nothing is written.
+    pub(crate) fn idle_heartbeat(&self) -> Duration {
+        IDLE_HEARTBEAT.min(self.silence() / 4).max(self.heartbeat())
+    }
+
+    /// The time without a heartbeat after which it is late.
+    pub(crate) fn late(&self) -> Duration {
+        self.idle_heartbeat() + self.heartbeat()
+    }
+
     /// The shortest silence after which a leader is suspected.
     pub(crate) fn silence(&self) -> Duration {
         Duration::from_millis(self.election_min_ms.saturating_add(self.election_max_ms))
@@ -122,6 +132,9 @@ impl Timing {
         }
     }
 }
+
+/// Together with a pause of 0.5 s, it stays below the silence that is tolerated by default.
+const IDLE_HEARTBEAT: Duration = Duration::from_millis(150);
 
 /// Options of a replica.
 #[derive(Clone)]

@@ -114,6 +114,18 @@ impl Tail {
     }
 }
 
+/// Tells when the state has changed, also without a new revision.
+pub struct StateChanges(pub(crate) watch::Receiver<Option<LogId>>);
+
+impl StateChanges {
+    /// Returns when an entry was applied since the last call.
+    pub async fn next(&mut self) {
+        if self.0.changed().await.is_err() {
+            std::future::pending().await
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -41,7 +41,7 @@ use crate::{
     peer::{
         channels::Channels, log_check::LogCheck, log_loss::LogLossDetector, service::PeerService,
     },
-    progress::Progress,
+    progress::{Progress, StateChanges},
     proposal_batcher::ProposalBatcher,
     propose::{Applied, Local, Proposer},
     server_state,
@@ -161,7 +161,7 @@ impl Replica {
                 store: store.clone(),
                 log: log.clone(),
                 log_check: log_check.clone(),
-                interval: options.timing.heartbeat(),
+                timing: options.timing,
             };
             tasks.spawn(heartbeats.run(server.clone()));
             let detector = FailureDetector {
@@ -354,6 +354,12 @@ impl Replica {
         check.forks.check(peer.id.0).is_err()
     }
 
+    /// Returns when a comparison has shown a peer with other entries, which happens about once a second while there is one.
+    /// For a single caller.
+    pub async fn fork_found(&self) {
+        self.0.service.log_check.forks.found().await;
+    }
+
     /// The term of the last entry that this node has.
     pub fn last_term(&self) -> u64 {
         let last = self.0.service.log_check.last();
@@ -392,6 +398,11 @@ impl Replica {
     /// The leader, as it changes.
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
         self.0.leadership.subscribe()
+    }
+
+    /// Tells when this node has applied further entries.
+    pub fn state_changes(&self) -> StateChanges {
+        StateChanges(self.0.progress.applied())
     }
 
     /// The reason why this node has stopped, once it has.

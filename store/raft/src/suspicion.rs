@@ -3,15 +3,21 @@
 //! That node is the leader, or a candidate during an election, and it can be this node itself. Only a node that
 //! suspects it starts or supports an election. [`crate::failure_detector`] collects the evidence.
 
-use std::{collections::VecDeque, time::Duration};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
-use tokio::{sync::watch, time::Instant};
+use tokio::{
+    sync::{Notify, watch},
+    time::Instant,
+};
 
 use crate::types::{Vote, node_of};
 
 /// The shared [`Evidence`]. Subscribers are notified of a new vote, a new verdict and refused votes.
 #[derive(Clone, Default)]
-pub(crate) struct Suspicion(watch::Sender<Evidence>);
+pub(crate) struct Suspicion {
+    evidence: watch::Sender<Evidence>,
+    signs_of_life: Arc<Notify>,
+}
 
 pub(crate) struct Evidence {
     /// This node's newest vote, which may not be on disk yet.
@@ -22,7 +28,7 @@ pub(crate) struct Evidence {
     suspected_at: Instant,
     /// Voters that did not vote for this node, if it is a candidate.
     pub(crate) refusals: Vec<u64>,
-    /// Time since the last sign of life, without pauses of this process.
+    /// Time since a sign of life was due, without pauses of this process.
     silence: Duration,
     /// The longest recent silence after which the leader was still there, and when it ended.
     longest_silence: (Duration, Instant),
@@ -33,17 +39,17 @@ pub(crate) struct Evidence {
 
 impl Suspicion {
     pub(crate) fn evidence(&self) -> watch::Ref<'_, Evidence> {
-        self.0.borrow()
+        self.evidence.borrow()
     }
 
     pub(crate) fn subscribe(&self) -> watch::Receiver<Evidence> {
-        self.0.subscribe()
+        self.evidence.subscribe()
     }
 
     /// Node `id` starts with this vote on its disk. A restarted leader has to be elected again.
     pub(crate) fn start(&self, id: u64, mut vote: Vote) {
         vote.committed &= node_of(&vote) != id;
-        self.0.send_modify(|now| {
+        self.evidence.send_modify(|now| {
             now.vote = Some(vote);
             now.is_suspected = !vote.committed;
         });
@@ -51,7 +57,7 @@ impl Suspicion {
 
     /// This node has a new vote.
     pub(crate) fn voted(&self, vote: Vote) {
-        self.0.send_modify(|now| {
+        self.evidence.send_modify(|now| {
             (now.vote, now.voted_at) = (Some(vote), Instant::now());
             (now.is_suspected, now.silence) = (false, Duration::ZERO);
             now.refusals.clear();
@@ -65,6 +71,7 @@ impl Suspicion {
     /// The node of this vote has shown that it works.
     pub(crate) fn heard(&self, vote: Vote) {
         self.update(vote, |now| {
+            self.signs_of_life.notify_one();
             let silence = std::mem::take(&mut now.silence);
             if !now.is_suspected && !silence.is_zero() && silence >= now.allowance() {
                 now.longest_silence = (silence.min(MAX_ALLOWANCE), Instant::now());
@@ -74,9 +81,14 @@ impl Suspicion {
         });
     }
 
+    /// Returns when the node of the vote was [heard](Self::heard) since the last call. For a single caller.
+    pub(crate) async fn sign_of_life(&self) {
+        self.signs_of_life.notified().await;
+    }
+
     /// Adds to the silence. Returns it, and how much longer than configured it may last.
     pub(crate) fn waited(&self, time: Duration) -> (Duration, Duration) {
-        self.0.send_if_modified(|now| {
+        self.evidence.send_if_modified(|now| {
             now.silence += time;
             false
         });
@@ -119,7 +131,7 @@ impl Suspicion {
 
     /// Evidence about an earlier vote is ignored.
     fn update(&self, vote: Vote, change: impl FnOnce(&mut Evidence) -> bool) -> bool {
-        self.0
+        self.evidence
             .send_if_modified(|now| now.vote == Some(vote) && change(now))
     }
 }

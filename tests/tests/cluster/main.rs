@@ -28,6 +28,7 @@ mod fleet;
 mod full_disk;
 mod hanging_disks;
 #[cfg(debug_assertions)]
+mod idle;
 mod injected_faults;
 mod key_life;
 mod large_requests;

@@ -104,6 +104,12 @@ impl Renewals {
         self.active.lock().as_ref().map(|active| active.term)
     }
 
+    /// Whether it is active and knows a lease.
+    pub(crate) fn has_leases(&self) -> bool {
+        let active = self.active.lock();
+        active.as_ref().is_some_and(|it| !it.leases.is_empty())
+    }
+
     /// Adds leases that were granted since, and removes those that no longer exist.
     pub(crate) fn follow(&self, state: &State, now: Instant) {
         let hash = Some(state.leases_hash());

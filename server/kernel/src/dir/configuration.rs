@@ -61,7 +61,8 @@ pub struct NodeConfiguration {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Timing {
-    /// The interval of the leader's heartbeats in milliseconds. Default: 50. Each costs a message per peer.
+    /// The interval of the leader's heartbeats in milliseconds. Default: 50. Each costs a message per peer,
+    /// so an idle leader extends it to 150.
     pub heartbeat_ms: u64,
     /// The first part of the tolerated silence in milliseconds. Default: 60. Must exceed the heartbeat interval.
     pub election_min_ms: u64,

@@ -36,7 +36,9 @@ async fn stay_reachable(context: &NodeContext, dir: &NodeDir) {
     let mut has_moved_peers = !context.peers.addresses().newest().is_empty();
     let mut is_checked = !has_moved_peers;
     let mut announced_at = Instant::now();
+    let mut ticks = super::ticks(INTERVAL);
     while !context.instance.refused.is_cancelled() {
+        ticks.tick().await;
         is_checked = is_checked || check_names(context);
         let is_settled = *context.quorum.borrow() && is_listed(context, &advertise);
         if !is_settled {
@@ -50,14 +52,13 @@ async fn stay_reachable(context: &NodeContext, dir: &NodeDir) {
                 tracing::warn!(%error, "could not delete the old addresses of peers");
             }
         }
-        tokio::time::sleep(INTERVAL).await;
     }
 }
 
 /// Stores whom to ask at the next start.
 async fn remember_members(context: &NodeContext, dir: &Arc<NodeDir>) {
     let mut stored = dir.last_members();
-    let mut ticks = super::ticks(MEMBERS_INTERVAL);
+    let mut rounds = super::Rounds::new(context, MEMBERS_INTERVAL);
     loop {
         let nodes = context.replica.status().nodes.into_iter();
         let members: BTreeMap<_, _> = nodes.map(|node| (node.name, node.address)).collect();
@@ -69,7 +70,7 @@ async fn remember_members(context: &NodeContext, dir: &Arc<NodeDir>) {
                 tracing::warn!(%error, "could not store the addresses of the members");
             }
         }
-        ticks.tick().await;
+        rounds.next().await;
     }
 }
 

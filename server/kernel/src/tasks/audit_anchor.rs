@@ -21,8 +21,7 @@ pub(crate) async fn run(context: Arc<NodeContext>) {
     let checking = context.closing.run_until_cancelled(check_log(&context));
     checking.await;
     let (mut heads, mut confirmed) = (context.audit.log().heads, None);
-    let mut ticks = tokio::time::interval(INTERVAL);
-    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut ticks = super::ticks(INTERVAL);
     loop {
         let at_once = tokio::select! {
             _ = ticks.tick() => true,

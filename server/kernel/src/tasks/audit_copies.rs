@@ -18,9 +18,9 @@ use crate::{
 pub(crate) async fn run(context: Arc<NodeContext>) {
     let (mut copied, mut copying) = (BTreeSet::from([context.id]), JoinSet::new());
     let starting = async {
-        let mut ticks = tasks::ticks(POLL_INTERVAL);
+        let mut rounds = tasks::Rounds::new(&context, POLL_INTERVAL);
         loop {
-            ticks.tick().await;
+            rounds.next().await;
             let members: Vec<_> = context.read(|state| state.members().map(|one| one.id).collect());
             for member in members {
                 if !context.is_witness && copied.insert(member) {

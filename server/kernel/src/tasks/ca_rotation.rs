@@ -63,8 +63,8 @@ impl Rotation {
         }
     }
 
-    /// Performs the next step. A failed step is repeated at the next call.
-    pub(crate) async fn advance(&mut self) {
+    /// Performs the next step. A failed step is repeated at the next call. Returns whether nothing was left to do.
+    pub(crate) async fn advance(&mut self) -> bool {
         let state = self.context.replica.store().view();
         let now = TrustSource::of(&state);
         if now != self.source {
@@ -72,16 +72,17 @@ impl Rotation {
             self.source = now;
         }
         let Some(newest) = state.authorities().next_back().cloned() else {
-            return;
+            return true;
         };
         let result = match newest.certificate.is_empty() {
             true => self.make(&newest).await,
-            false if self.context.trust.own()[..] == newest.certificate[..] => Ok(()),
+            false if self.context.trust.own()[..] == newest.certificate[..] => return true,
             false => self.take(&state, &newest).await,
         };
         if let Err(why) = result {
             let generation = newest.generation;
             tracing::debug!(generation, %why, "the next CA is not adopted yet");
         }
+        false
     }
 }

@@ -41,17 +41,19 @@ pub(super) enum CertificateError {
 
 /// Runs until the node stops.
 pub(crate) async fn run(context: Arc<NodeContext>, dir: Arc<NodeDir>, tls: NodeTls) {
-    let mut ticks = super::ticks(POLL_INTERVAL);
+    let mut rounds = super::Rounds::new(&context, POLL_INTERVAL);
+    let mut has_work = false;
     let mut next_renewal = Instant::now();
     let mut rotation = Rotation::new(context.clone(), dir.clone(), tls.clone());
     loop {
         tokio::select! {
-            _ = ticks.tick() => {}
+            () = rounds.next_with(has_work) => {}
             () = context.closing.cancelled() => return,
         }
-        rotation.advance().await;
+        has_work = !rotation.advance().await;
         if context.ca.current().is_none() && context.own_role().is_some_and(Role::holds_authority) {
             fetch_ca_key(&context, &dir).await;
+            has_work = true;
         }
         if Instant::now() >= next_renewal {
             next_renewal = Instant::now()

@@ -42,8 +42,7 @@ pub(crate) async fn run(context: Arc<NodeContext>, dir: Arc<NodeDir>) {
 
 /// Returns the log index at which this node differs.
 async fn until_different(context: &NodeContext, dir: &NodeDir) -> u64 {
-    let mut ticks = tokio::time::interval(INTERVAL);
-    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut ticks = super::ticks(INTERVAL);
     loop {
         ticks.tick().await;
         // Under load peers have already passed the newest index, but every node keeps the hashes of
@@ -84,9 +83,8 @@ async fn isolate(context: &NodeContext, dir: &NodeDir) {
 
 /// Meanwhile isolates this node if most voters have other entries. They may no longer have a hash to compare with.
 async fn until_second_cluster(context: &NodeContext, dir: &NodeDir) {
-    let mut ticks = super::ticks(FORK_INTERVAL);
     loop {
-        ticks.tick().await;
+        context.replica.fork_found().await;
         let forked = context.replica.health().forked_from;
         if !forked.is_empty() {
             let status = context.replica.status();
@@ -178,8 +176,6 @@ const FORKED: &str = "this node has committed other writes than most other nodes
      `kvctl backup create --node`, or with `kvd recover --dir DIR --save FILE` once it is stopped; then remove the member and join it again";
 const SECOND_CLUSTER: &str = "this node has returned to a time before other members joined, and has committed \
      other writes than they, so it serves no requests; keep its folder, remove the member and join it again";
-/// Until the fence is raised, this node acknowledges writes.
-const FORK_INTERVAL: Duration = Duration::from_millis(100);
 /// The store keeps the hash of every index that is a multiple of this.
 const MILESTONE: u64 = 256;
 const INTERVAL: Duration = Duration::from_secs(5);

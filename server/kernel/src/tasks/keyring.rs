@@ -23,12 +23,12 @@ use crate::{
 
 /// Runs until the node stops.
 pub(crate) async fn run(context: Arc<NodeContext>) {
-    let mut ticks = super::ticks(POLL_INTERVAL);
+    let mut rounds = super::Rounds::new(&context, POLL_INTERVAL);
     let mut next_proof = Instant::now();
     let mut next_rewrap = Instant::now();
     loop {
         tokio::select! {
-            _ = ticks.tick() => {}
+            () = rounds.next() => {}
             () = context.closing.cancelled() => return,
             _ = context.fence.raised() => return,
         }

@@ -20,12 +20,12 @@ pub(crate) async fn run(context: Arc<NodeContext>) {
         idle_since: Instant::now(),
         applied: 0,
     };
-    let mut leaderships = context.replica.leadership();
-    let mut ticks = super::ticks(POLL_INTERVAL);
+    let mut rounds = super::Rounds::new(&context, POLL_INTERVAL);
     loop {
+        let has_leases = context.read(|state| state.leases().next().is_some());
+        let expires_leases = has_leases && context.renewals.term().is_some();
         tokio::select! {
-            _ = ticks.tick() => {}
-            changed = leaderships.changed() => if changed.is_err() { return },
+            () = rounds.next_with(expires_leases) => {}
             () = context.closing.cancelled() => return,
         }
         tasks.follow_leadership();
@@ -53,7 +53,7 @@ impl LeaderTasks {
         let renewals = &self.context.renewals;
         match (leadership.is_self_ready, renewals.term()) {
             (true, Some(term)) if term == leadership.term => {
-                if pause > MAX_TICK_GAP {
+                if pause > MAX_TICK_GAP && renewals.has_leases() {
                     tracing::warn!(
                         ?pause,
                         "the process was paused; leases are extended by that time"
@@ -171,7 +171,7 @@ async fn expire(context: &NodeContext, term: u64, due: &[(LeaseId, Grant)]) {
 }
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// A longer time between two ticks means that the process was paused.
+/// While there are leases, a longer time between two ticks means that the process was paused.
 const MAX_TICK_GAP: Duration = Duration::from_secs(1);
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// These writes also show that an idle cluster could commit.

@@ -58,7 +58,11 @@ async fn remember_site(context: &NodeContext, list: &ReplicaList) {
 
 async fn watch(context: &NodeContext, list: &ReplicaList) {
     let mut greeted = BTreeSet::new();
+    let mut quorum = context.quorum.subscribe();
+    let mut complete_ticks = super::ticks(COMPLETE_INTERVAL);
     loop {
+        let has_quorum = *quorum.borrow_and_update();
+        let members = context.replica.membership_index();
         let before = context.list_status.borrow().clone();
         let now = look(context, list, before.awaits_majority, &mut greeted).await;
         if now.awaits_majority != before.awaits_majority
@@ -67,18 +71,31 @@ async fn watch(context: &NodeContext, list: &ReplicaList) {
             tracing::error!(%error, "could not store whether this replica may serve");
         }
         let is_forming = now.awaits_majority && now.foreign.is_empty();
+        let is_complete = has_quorum && now == ListStatus::default();
         if now != before {
             if let Some(problem) = now.second_cluster() {
                 tracing::error!("{problem}");
             }
             context.list_status.send_replace(now);
         }
-        sleep(if is_forming {
-            FORMING_INTERVAL
+        if is_complete {
+            tokio::select! {
+                _ = complete_ticks.tick() => {}
+                Ok(()) = quorum.changed() => {}
+                () = until_members_change(context, members) => {}
+            }
+        } else if is_forming {
+            sleep(FORMING_INTERVAL).await;
         } else {
-            INTERVAL
-        })
-        .await;
+            sleep(INTERVAL).await;
+        }
+    }
+}
+
+async fn until_members_change(context: &NodeContext, known_index: u64) {
+    let mut rounds = super::Rounds::new(context, INTERVAL);
+    while context.replica.membership_index() == known_index {
+        rounds.next().await;
     }
 }
 
@@ -193,3 +210,5 @@ async fn meet(context: &NodeContext, name: &str, address: &str) -> Option<()> {
 
 const FORMING_INTERVAL: Duration = Duration::from_millis(100);
 const INTERVAL: Duration = Duration::from_secs(1);
+/// While every listed address answers as a voter of this cluster.
+const COMPLETE_INTERVAL: Duration = Duration::from_secs(3);

@@ -45,10 +45,10 @@ struct DesiredMember {
 
 /// Runs until the node stops.
 pub(crate) async fn run(context: Arc<NodeContext>) {
-    let mut ticks = super::ticks(POLL_INTERVAL);
+    let mut rounds = super::Rounds::new(&context, POLL_INTERVAL);
     loop {
         tokio::select! {
-            _ = ticks.tick() => {}
+            () = rounds.next_with(has_work(&context)) => {}
             () = context.closing.cancelled() => return,
         }
         while context.leadership().is_self_ready && reconcile(&context).await {}
@@ -63,6 +63,17 @@ pub(crate) async fn run(context: Arc<NodeContext>) {
             note_removal(&context);
         }
     }
+}
+
+/// Whether this node leads, and waits for a member to catch up or to take over.
+fn has_work(context: &NodeContext) -> bool {
+    if !context.leadership().is_self_ready {
+        return false;
+    }
+    let (wanted, now) = (desired_members(context), context.replica.status());
+    let awaits_vote =
+        |it: &DesiredMember| it.votes && !it.removed && !now.voters.contains(&it.node.id);
+    context.is_witness || wanted.iter().any(awaits_vote) || next_step(&wanted, &now).is_some()
 }
 
 /// Makes the next change, on the leader. Returns whether it made one.

@@ -18,16 +18,14 @@ pub(crate) mod listed;
 pub mod membership;
 pub(crate) mod monitoring;
 pub(crate) mod quorum;
+mod rounds;
 pub(crate) mod witness;
 
-use std::{
-    sync::{Arc, LazyLock},
-    time::Duration,
-};
+use std::sync::Arc;
 
-use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 use tokio_util::task::TaskTracker;
 
+pub use self::rounds::{Rounds, ticks};
 use crate::{context::NodeContext, identity::tls::NodeTls};
 
 /// Starts the tasks of the kernel and of all features.
@@ -50,12 +48,4 @@ pub fn start(context: &Arc<NodeContext>, tls: NodeTls, tasks: &TaskTracker) {
     for feature in &context.features {
         feature.start(context, tasks);
     }
-}
-
-/// Ticks at once, and then together with the other tasks: waking up costs an idle node more than their work.
-pub fn ticks(period: Duration) -> Interval {
-    static START: LazyLock<Instant> = LazyLock::new(Instant::now);
-    let mut ticks = interval_at(*START, period);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
-    ticks
 }

@@ -10,8 +10,11 @@ use crate::{context::NodeContext, health};
 /// Runs until the node stops.
 pub(crate) async fn run(context: Arc<NodeContext>) {
     let checking = async {
+        // A node that has just started knows too little.
+        tokio::time::sleep(INTERVAL).await;
+        let mut ticks = super::ticks(INTERVAL);
         loop {
-            tokio::time::sleep(INTERVAL).await;
+            ticks.tick().await;
             if let Ok(checked) = health::check(&context).await {
                 context
                     .observed

@@ -20,6 +20,7 @@ pub(crate) async fn run(context: Arc<NodeContext>) {
 }
 
 async fn probe_reads(context: &NodeContext) {
+    let mut ticks = super::ticks(INTERVAL);
     loop {
         context.outage.reads.attempt();
         let deadline = Instant::now() + TIMEOUT;
@@ -39,7 +40,11 @@ async fn probe_reads(context: &NodeContext) {
             .observed
             .stalls
             .observe(&status, &health.receiving_snapshots, Instant::now());
-        sleep(if has_quorum { INTERVAL } else { RETRY_DELAY }).await;
+        if has_quorum {
+            ticks.tick().await;
+        } else {
+            sleep(RETRY_DELAY).await;
+        }
     }
 }
 
@@ -47,8 +52,9 @@ async fn probe_reads(context: &NodeContext) {
 /// itself, until it succeeds.
 async fn probe_writes(context: &NodeContext) {
     let (mut applied, mut failed) = (0, 0);
+    let mut ticks = super::ticks(INTERVAL / 2);
     loop {
-        sleep(INTERVAL / 2).await;
+        ticks.tick().await;
         let now = context.replica.health();
         let unapplied = now.proposals.saturating_sub(now.applied_proposals);
         failed = unapplied.min(failed);

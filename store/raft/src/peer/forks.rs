@@ -7,7 +7,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use parking_lot::Mutex;
-use tokio::time::Instant;
+use tokio::{sync::Notify, time::Instant};
 
 use crate::types::LogId;
 
@@ -21,7 +21,10 @@ pub(crate) struct Mark {
 
 /// Peers with another history. Only the node that is ahead can see the difference, so it tells the other.
 #[derive(Default)]
-pub(crate) struct Forks(Mutex<BTreeMap<u64, Fork>>);
+pub(crate) struct Forks {
+    by_peer: Mutex<BTreeMap<u64, Fork>>,
+    found: Notify,
+}
 
 struct Fork {
     confirmed_at: Instant,
@@ -40,20 +43,28 @@ impl Mark {
 impl Forks {
     /// Records the result of a comparison on this node, and that of the last one on the peer.
     pub(crate) fn compared(&self, peer: u64, is_seen_here: bool, is_seen_there: bool) {
-        let mut forks = self.0.lock();
+        let mut forks = self.by_peer.lock();
         let fork = Fork {
             confirmed_at: Instant::now(),
             is_seen_here,
         };
         if !is_seen_here && !is_seen_there {
             forks.remove(&peer);
-        } else if forks.insert(peer, fork).is_none() {
+            return;
+        }
+        if forks.insert(peer, fork).is_none() {
             tracing::error!(peer, "{FORKED}");
         }
+        self.found.notify_one();
+    }
+
+    /// Returns when a comparison has shown a fork since the last call.
+    pub(crate) async fn found(&self) {
+        self.found.notified().await;
     }
 
     pub(crate) fn is_seen_here(&self, peer: u64) -> bool {
-        self.0
+        self.by_peer
             .lock()
             .get(&peer)
             .is_some_and(|fork| fork.is_seen_here)
@@ -61,7 +72,7 @@ impl Forks {
 
     /// Refuses a peer with another history.
     pub(crate) fn check(&self, peer: u64) -> Result<(), &'static str> {
-        if self.0.lock().contains_key(&peer) {
+        if self.by_peer.lock().contains_key(&peer) {
             Err(FORKED)
         } else {
             Ok(())
@@ -70,7 +81,7 @@ impl Forks {
 
     /// The peers with another history that still take part in the comparison.
     pub(crate) fn current(&self) -> Vec<u64> {
-        let forks = self.0.lock();
+        let forks = self.by_peer.lock();
         let current = forks
             .iter()
             .filter(|(_, fork)| fork.confirmed_at.elapsed() < MAX_AGE);

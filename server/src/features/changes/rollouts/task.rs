@@ -15,7 +15,7 @@ use holdfast_kernel::{
     cluster_version,
     context::NodeContext,
     status::{self, Reason, invalid},
-    tasks,
+    tasks::Rounds,
 };
 use holdfast_model::{
     rollout::{self, Rollout},
@@ -33,11 +33,12 @@ use crate::features::changes::open_staged;
 
 /// Runs until the node stops.
 pub(crate) async fn run(context: Arc<NodeContext>) {
-    let mut ticks = tasks::ticks(POLL_INTERVAL);
+    let mut rounds = Rounds::new(&context, POLL_INTERVAL);
     let (mut next_clean_up, mut is_clean) = (Instant::now(), false);
     let advancing = async {
         loop {
-            ticks.tick().await;
+            let has_rollouts = context.read(|state| active(state).next().is_some());
+            rounds.next_with(has_rollouts).await;
             if !context.leadership().is_self_ready {
                 continue;
             }
