@@ -4,6 +4,7 @@ use std::{
     io::{self, Read},
     path::Path,
     sync::mpsc,
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -19,12 +20,18 @@ use crate::{
     options::PeerNode,
     record::{Record, meta_to_wire, position, row_payload, vote_to_wire},
     replica::Replica,
+    snapshot::until_rebuilt,
     types::{Membership, Payload, SnapshotMeta, StoredMembership, Vote, log_id},
 };
 
+/// Shorter than the timeout of a client.
+const REBUILD_TIMEOUT: Duration = Duration::from_secs(5);
+
 impl Replica {
-    /// A snapshot of the current state, to be written into a backup. O(1).
+    /// A snapshot of the current state, to be written into a backup. Waits briefly for a rebuild of the version history.
     pub async fn backup(&self) -> Result<SnapshotJob, errors::SnapshotError> {
+        // After that, the job says why it cannot be written.
+        drop(tokio::time::timeout(REBUILD_TIMEOUT, until_rebuilt(self.store())).await);
         self.raft()
             .with_state_machine(|machine| {
                 let (_, job) = machine.prepare_snapshot();

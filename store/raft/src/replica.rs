@@ -147,6 +147,7 @@ impl Replica {
                 raft: raft.clone(),
                 progress: progress.clone(),
                 log: log.clone(),
+                store: store.clone(),
                 after_bytes: options.snapshot_after_bytes,
                 requests,
             };

@@ -2,12 +2,12 @@
 //!
 //! A follower learns of a commit only with the next message, so its last entries may well have been acknowledged.
 
-use std::{io, path::Path, sync::Arc, time::Duration};
+use std::{io, path::Path, sync::Arc};
 
 use futures::future::BoxFuture;
 use futures::stream;
 use holdfast_core::State;
-use holdfast_disk::{HistoryStatus, SnapshotJob, Store};
+use holdfast_disk::{SnapshotJob, Store};
 use holdfast_proto::NodeId;
 use openraft::storage::RaftStateMachine as _;
 
@@ -18,6 +18,7 @@ use crate::{
     progress::Progress,
     record::vote_from_wire,
     replica::open,
+    snapshot::until_rebuilt,
     state_machine::StateMachine,
     types::{LogId, Membership, term_of},
 };
@@ -91,12 +92,7 @@ impl Salvaged {
 
     /// A snapshot of the state, once its version history is rebuilt.
     pub async fn snapshot(&self) -> SnapshotJob {
-        while matches!(
-            self.store.history_status(),
-            HistoryStatus::Rebuilding { .. }
-        ) {
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
+        until_rebuilt(&self.store).await;
         self.machine.prepare_snapshot().1
     }
 }
@@ -106,5 +102,3 @@ impl Drop for Salvaged {
         self.store.close();
     }
 }
-
-const POLL_INTERVAL: Duration = Duration::from_millis(10);

@@ -5,9 +5,9 @@
 //!
 //! [`SnapshotTask`]: crate::snapshot_task::SnapshotTask
 
-use std::{io, sync::Arc};
+use std::{io, sync::Arc, time::Duration};
 
-use holdfast_disk::{IncomingSnapshot, SnapshotFile, SnapshotJob};
+use holdfast_disk::{HistoryStatus, IncomingSnapshot, SnapshotFile, SnapshotJob, Store};
 use openraft::RaftSnapshotBuilder;
 use parking_lot::Mutex;
 
@@ -77,9 +77,18 @@ impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
     }
 }
 
+/// Returns when the version history is not being rebuilt. A snapshot needs it, and each start checks it.
+pub(crate) async fn until_rebuilt(store: &Store) {
+    while matches!(store.history_status(), HistoryStatus::Rebuilding { .. }) {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
 /// Writes a snapshot on a background thread.
 pub(crate) async fn write(job: SnapshotJob) -> Result<SnapshotFile, io::Error> {
     run_in_background("snapshot", move || job.write())
         .await?
         .map_err(io::Error::other)
 }
+
+const POLL_INTERVAL: Duration = Duration::from_millis(10);

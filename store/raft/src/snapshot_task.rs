@@ -6,13 +6,13 @@
 
 use std::{sync::Arc, time::Duration};
 
-use holdfast_disk::Log;
+use holdfast_disk::{Log, Store};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::{
     errors::SnapshotError,
     progress::Progress,
-    snapshot::write,
+    snapshot::{until_rebuilt, write},
     types::{Fatal, Raft},
 };
 
@@ -28,6 +28,7 @@ pub(crate) struct SnapshotTask {
     pub(crate) raft: Raft,
     pub(crate) progress: Arc<Progress>,
     pub(crate) log: Log,
+    pub(crate) store: Store,
     pub(crate) after_bytes: u64,
     pub(crate) requests: mpsc::Receiver<Request>,
 }
@@ -62,6 +63,7 @@ impl SnapshotTask {
             let why = full.to_string();
             return Err(SnapshotError::Write { why });
         }
+        until_rebuilt(&self.store).await;
         let log_bytes = self.progress.log_bytes();
         let (meta, job) = self
             .raft
