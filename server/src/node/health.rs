@@ -95,6 +95,9 @@ fn ready(context: &NodeContext) -> Result<(), String> {
     if replica.health().pending_sync.as_millis() >= STALLED_SYNC_MS.into() {
         return Err("a write to the node's disk has not returned".to_owned());
     }
+    if let Err(status) = context.outage.check_following() {
+        return Err(status.message().to_owned());
+    }
     match context.leadership() {
         leadership if leadership.leader == Some(id) && !leadership.is_self_ready => {
             Err("the node is the leader, but not ready yet".to_owned())

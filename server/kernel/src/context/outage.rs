@@ -29,7 +29,7 @@ impl Outage {
     }
 
     /// Fails while a full disk keeps this node from receiving changes.
-    pub(crate) fn check_following(&self) -> Result<(), Status> {
+    pub fn check_following(&self) -> Result<(), Status> {
         if *self.is_left_behind.borrow() {
             Err(status::not_confirmed(&BarrierError::DiskFull))
         } else {
