@@ -418,7 +418,7 @@ impl Client {
             timeout: self.timeout,
             attempt_timeout: self.inner.options.attempt_timeout,
             hedge: true,
-            transfer: Duration::ZERO,
+            bytes: 0,
             is_budgeted: true,
         }
     }

@@ -14,7 +14,7 @@ use http::{Request, Response};
 use http_body_util::{BodyExt as _, StreamBody};
 use hyper::body::Frame;
 use tokio::sync::{mpsc, oneshot};
-use tonic::{Status, body::Body};
+use tonic::{Code, Status, body::Body};
 use tower::{Layer as _, ServiceExt as _};
 
 use super::{
@@ -44,7 +44,7 @@ impl InProcess for InProcessNode {
         // Only a refusal with a reason says that nothing was applied.
         let failure = match started.flatten() {
             Some(_) => || Status::unavailable(STOPPED),
-            None => || Reason::Stopped.status(STOPPED),
+            None => stopped_for_good,
         };
         let response = response.map(move |it| it.unwrap_or_else(|_| failure().into_http()));
         response.boxed()
@@ -56,6 +56,13 @@ impl InProcess for InProcessNode {
             node.api.gate.serve_at_once(RANGE, &self.caller, read)
         })?
     }
+}
+
+/// The client has no other node, and this one does not start again, so the code rules out another attempt.
+fn stopped_for_good() -> Status {
+    let metadata = Reason::Stopped.status(STOPPED).metadata().clone();
+    let message = format!("{STOPPED}; use the client of a running node");
+    Status::with_metadata(Code::FailedPrecondition, message, metadata)
 }
 
 /// Ends when the caller drops the request or its response.

@@ -27,16 +27,18 @@ use futures::{
     FutureExt as _, TryFutureExt as _,
     future::{BoxFuture, Either},
 };
+use holdfast_proto::limits;
 use tonic::{Response, Status};
 
 use self::progress::Progress;
+use super::forward::refusal;
 use crate::{
     Client,
     error::{Failure, within},
     reason::{self, FailureClass, Reason, describe},
     transport::{
         attempt::Attempt,
-        carrier::RUNTIME_ENDED,
+        carrier,
         header::HasHeader,
         node::{Needs, Node, Route},
         response_meta::{Origin, ResponseMeta},
@@ -55,8 +57,8 @@ pub(crate) struct Call {
     pub(crate) attempt_timeout: Duration,
     /// Ask a second node when the first is silent. Not for calls that block on purpose.
     pub(crate) hedge: bool,
-    /// How long the request may be on its way before silence means anything.
-    pub(crate) transfer: Duration,
+    /// The size of a request or response that may be large.
+    pub(crate) bytes: usize,
     /// Whether further attempts need a budget.
     pub(crate) is_budgeted: bool,
 }
@@ -64,11 +66,27 @@ pub(crate) struct Call {
 impl Call {
     /// For a request or response that may be large. Sent twice over a slow link, it would take twice as long.
     pub(crate) fn carrying(self, bytes: usize) -> Self {
-        let transfer = TIME_PER_BYTE * u32::try_from(bytes).unwrap_or(u32::MAX);
-        Self {
-            transfer: transfer.min(self.timeout / 2),
-            ..self
+        Self { bytes, ..self }
+    }
+
+    /// How long the request may be on its way before silence means anything.
+    fn transfer(&self) -> Duration {
+        let transfer = TIME_PER_BYTE * u32::try_from(self.bytes).unwrap_or(u32::MAX);
+        transfer.min(self.timeout / 2)
+    }
+
+    /// A message that cannot be sent would break off the call like a lost connection.
+    fn check_size(&self) -> Result<(), Failure> {
+        if self.bytes <= limits::MESSAGE_BYTES {
+            return Ok(());
         }
+        let message = format!(
+            "the request has {} bytes, but the limit is {}; send less at once",
+            self.bytes,
+            limits::REQUEST_BYTES
+        );
+        let status = refusal(tonic::Code::InvalidArgument, "too_large", message);
+        Err(Failure::Refused(status))
     }
 }
 
@@ -166,11 +184,12 @@ impl Client {
         attempt: &'b (dyn Fn(Attempt) -> Sending<'a> + Sync),
     ) -> BoxFuture<'b, Result<CallResponse<Box<dyn Message>>, Failure>> {
         Box::pin(async move {
+            call.check_size()?;
             let nodes = self.nodes();
             let (latency, min_hedge) = (nodes.latency(call.route), self.options().hedge_after);
             let hedge_after =
-                latency.hedge_after(min_hedge).min(call.attempt_timeout) + call.transfer;
-            let mut attempt_timeout = call.attempt_timeout.saturating_add(call.transfer);
+                latency.hedge_after(min_hedge).min(call.attempt_timeout) + call.transfer();
+            let mut attempt_timeout = call.attempt_timeout.saturating_add(call.transfer());
             let started = Instant::now();
             let deadline = started + call.timeout;
             let mut progress = Progress::new(started);
@@ -294,7 +313,7 @@ impl Client {
         }
         node.doubt_majority();
         // On the same connection, a second copy of a large request would only slow down the first.
-        let may_repeat = is_overdue && call.transfer < self.options().hedge_after;
+        let may_repeat = is_overdue && call.transfer() < self.options().hedge_after;
         self.within_budget(call, progress, Some(running), || {
             let other = nodes.pick(call.route, call.needs, Some(node));
             other.or_else(|| may_repeat.then(|| Arc::clone(node)))
@@ -477,7 +496,7 @@ pub(crate) fn is_about_trust(status: &Status) -> bool {
 /// Whether the outcome of an earlier attempt cannot be determined any more.
 fn hides_outcome(status: &Status) -> bool {
     let reason = Reason::of(status);
-    reason == Reason::RequestForgotten || reason.as_str() == RUNTIME_ENDED
+    reason == Reason::RequestForgotten || carrier::has_ended(&reason)
 }
 
 fn is_timeout(status: &Status) -> bool {

@@ -101,7 +101,7 @@ impl Client {
             timeout: options.timeout,
             attempt_timeout,
             hedge: !options.waits,
-            transfer: Duration::ZERO,
+            bytes: 0,
             is_budgeted: true,
         };
         let answer = self

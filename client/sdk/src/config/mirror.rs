@@ -68,7 +68,7 @@ use crate::{
 #[derive(Clone)]
 pub struct Mirror {
     shared: Arc<Shared>,
-    _follower: Arc<Task>,
+    follower: Arc<Task>,
     _secret_fetcher: Option<Arc<Task>>,
 }
 
@@ -156,6 +156,10 @@ struct Shared {
 
 /// A background task that ends with the last clone of its mirror.
 struct Task(AbortHandle);
+
+/// Only its runtime ends the task of a mirror that is still in use.
+const NOT_FOLLOWING: &str = "it gets no changes, because the tokio runtime in which it was opened has ended; open it again \
+    in a runtime that outlives it";
 
 impl Mirror {
     /// Borrows the current view. Wait-free, takes a few nanoseconds.
@@ -271,6 +275,9 @@ impl Mirror {
     /// [`Mirror::problem`], except for the secrets that it does without. For the agent.
     #[doc(hidden)]
     pub fn failure(&self) -> Option<String> {
+        if self.follower.0.is_finished() {
+            return Some(NOT_FOLLOWING.to_owned());
+        }
         let following = self
             .shared
             .problem

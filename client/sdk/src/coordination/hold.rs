@@ -228,7 +228,7 @@ impl QueuedRequest {
             attempt_timeout: wait,
             timeout: wait + RESPONSE_TIME,
             hedge: false,
-            transfer: Duration::ZERO,
+            bytes: 0,
             is_budgeted: true,
         }
     }

@@ -349,7 +349,7 @@ async fn keep_alive(
             }
             Ok(None) => break,
             Err(Failure::Refused(status)) => {
-                tracing::warn!(%id, status = status.message(), "the lease no longer exists");
+                tracing::warn!(%id, status = status.message(), "the lease cannot be renewed");
                 break;
             }
             Err(_) if expires_at <= Instant::now() => {

@@ -19,7 +19,7 @@ use tonic::{
 };
 use tower::Service;
 
-use crate::client::forward::refusal;
+use crate::{Reason, client::forward::refusal};
 
 /// A node in this process.
 pub trait InProcess: Send + Sync + 'static {
@@ -80,7 +80,14 @@ fn has_lost_its_task(error: &Error) -> bool {
         .is_some_and(|source| source.is::<tower::buffer::error::Closed>())
 }
 
+/// Whether a refusal says that this client will never reach a node again.
+pub(crate) fn has_ended(reason: &Reason) -> bool {
+    matches!(reason.as_str(), RUNTIME_ENDED | STOPPED)
+}
+
 /// The reason of a refusal by [`Carrier::Orphaned`].
-pub(crate) const RUNTIME_ENDED: &str = "runtime_ended";
+const RUNTIME_ENDED: &str = "runtime_ended";
+/// The reason of a refusal by a node in this process. Other nodes send it with a code that allows another attempt.
+const STOPPED: &str = "stopped";
 const ADVICE: &str = "the tokio runtime in which this client was created has ended; create the client in a runtime that \
     outlives it, for example one client in each test";

@@ -6,11 +6,11 @@ use std::{
 };
 
 use holdfast_server::client::{
-    Client, Consistency, Context, ReadError, ReadOptions, Recipe, WriteError,
+    Client, Consistency, Context, ReadError, ReadOptions, Reason, Recipe, WriteError,
 };
 use tokio::runtime::Runtime;
 
-use crate::site::{RECOVERY_SECRET, Site, in_time, start};
+use crate::site::{RECOVERY_SECRET, Site, in_time, start, until};
 
 const LOCAL: ReadOptions = ReadOptions {
     consistency: Consistency::Local,
@@ -24,6 +24,7 @@ async fn kept_handles_hold_neither_the_folder_nor_the_node() {
         let node = start(site.replica(0)).await;
         let (health, client) = (node.health(), node.client());
         client.put("color", "red").await.unwrap();
+        let mirror = client.mirror("").await.unwrap();
         let backups = client.backups();
         let mut backup = pin!(backups.create(None));
         assert!(poll_once(&mut backup).is_pending());
@@ -34,18 +35,23 @@ async fn kept_handles_hold_neither_the_folder_nor_the_node() {
         }
         assert_eq!(health.ready().unwrap_err(), "the node has stopped");
         assert!(!health.has_quorum());
-        let impatient = client.with_timeout(std::time::Duration::from_millis(200));
-        let read = impatient.get_with("color", LOCAL).await;
+        let read = client.get_with("color", LOCAL).await;
+        assert!(matches!(read, Err(ReadError::Refused { .. })), "{read:?}");
+        let written = client.put("color", "blue").await;
         assert!(
-            matches!(read, Err(ReadError::Unreachable { .. })),
-            "{read:?}"
-        );
-        let written = impatient.put("color", "blue").await;
-        assert!(
-            matches!(written, Err(WriteError::Unreachable { .. })),
+            matches!(written, Err(WriteError::Refused { .. })),
             "{written:?}"
         );
+        let refused = client.mirror("").await.unwrap_err();
+        assert!(matches!(refused, ReadError::Refused { .. }), "{refused:?}");
+        let says_stopped = |why: String| why.contains("the node has stopped");
+        until("the mirror's problem", async || {
+            mirror.problem().is_some_and(says_stopped)
+        })
+        .await;
         drop(start(site.replica(0)).await);
+        // It may have been made, but it does not wait for the node.
+        drop(in_time(backup).await);
     }
 }
 
@@ -106,7 +112,10 @@ fn a_client_works_in_a_later_runtime_or_says_at_once_why_not() {
     let node = first.block_on(start(site.replica(0)));
     let context = Context::load(site.dir(0).join("context/admin.toml")).unwrap();
     let remote = first.block_on(Client::connect(&context)).unwrap();
+    let mirror = first.block_on(node.client().mirror("")).unwrap();
+    assert_eq!(mirror.problem(), None);
     drop(first);
+    assert!(mirror.problem().unwrap().contains("runtime"));
     let embedded = node.client();
     Runtime::new().unwrap().block_on(async {
         embedded.put("color", "red").await.unwrap();
@@ -116,9 +125,21 @@ fn a_client_works_in_a_later_runtime_or_says_at_once_why_not() {
             "{written:?}"
         );
         assert!(written.unwrap_err().to_string().contains("runtime"));
-        let mirrored = in_time(remote.mirror("")).await;
-        assert!(mirrored.err().unwrap().to_string().contains("runtime"));
+        let refused = in_time(remote.mirror("")).await.unwrap_err();
+        assert!(matches!(refused, ReadError::Refused { .. }), "{refused:?}");
+        assert!(refused.to_string().contains("runtime"));
     });
+}
+
+#[tokio::test]
+async fn a_request_that_cannot_be_sent_is_too_large() {
+    let site = Site::new(1);
+    let node = start(site.replica(0)).await;
+    let written = node.client().put("large", "x".repeat(20_000_000)).await;
+    let Err(WriteError::Refused { reason, .. }) = written else {
+        panic!("{written:?}");
+    };
+    assert_eq!(reason, Reason::TooLarge);
 }
 
 fn poll_once<F: Future>(future: F) -> Poll<F::Output> {

@@ -228,7 +228,7 @@ impl Shared {
             // The leader waits for further reports before it responds, so a silent node is not
             // frozen.
             hedge: false,
-            transfer: Duration::ZERO,
+            bytes: 0,
             is_budgeted: true,
         };
         let started = Instant::now();

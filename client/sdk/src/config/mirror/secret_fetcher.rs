@@ -311,7 +311,9 @@ mod tests {
         shared.view.store(Arc::new(view(&sealed)));
         let mirror = Mirror {
             shared: Arc::clone(&shared),
-            _follower: Arc::new(Task(tokio::spawn(async {}).abort_handle())),
+            follower: Arc::new(Task(
+                tokio::spawn(std::future::pending::<()>()).abort_handle(),
+            )),
             _secret_fetcher: None,
         };
         let read = || mirror.secret("s/a").map(|revealed| revealed.is_newest);

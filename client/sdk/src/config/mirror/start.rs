@@ -148,7 +148,7 @@ impl Client {
         );
         let problem = shared.problem.subscribe();
         let mirror = Mirror {
-            _follower: Arc::new(Task(tokio::spawn(follower.run(check)).abort_handle())),
+            follower: Arc::new(Task(tokio::spawn(follower.run(check)).abort_handle())),
             _secret_fetcher: None,
             shared,
         };
@@ -230,13 +230,14 @@ fn refused(problem: &WatchError) -> ReadError {
         WatchError::Unauthorized { message } => ReadError::Unauthorized {
             message: message.clone(),
         },
-        WatchError::Refused {
-            reason: Reason::Reverted,
-            message,
-        } => ReadError::Refused {
-            reason: Reason::Reverted,
-            message: message.clone(),
-        },
+        WatchError::Refused { reason, message }
+            if *reason == Reason::Reverted || crate::transport::carrier::has_ended(reason) =>
+        {
+            ReadError::Refused {
+                reason: reason.clone(),
+                message: message.clone(),
+            }
+        }
         other => ReadError::Unauthorized {
             message: other.to_string(),
         },
