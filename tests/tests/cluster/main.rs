@@ -27,8 +27,8 @@ mod findings;
 mod fleet;
 mod full_disk;
 mod hanging_disks;
-#[cfg(debug_assertions)]
 mod idle;
+#[cfg(debug_assertions)]
 mod injected_faults;
 mod key_life;
 mod large_requests;
