@@ -12,6 +12,7 @@
 //! 4. A slow attempt is joined by a second one, not cancelled: repeating it would not be faster.
 //! 5. Hedges and retries have [budgets](crate::transport::budget), except in the renewal of a lease.
 
+mod options;
 mod progress;
 
 use std::{
@@ -27,11 +28,10 @@ use futures::{
     FutureExt as _, TryFutureExt as _,
     future::{BoxFuture, Either},
 };
-use holdfast_proto::limits;
 use tonic::{Response, Status};
 
+pub(crate) use self::options::Call;
 use self::progress::Progress;
-use super::forward::refusal;
 use crate::{
     Client,
     error::{Failure, within},
@@ -44,51 +44,6 @@ use crate::{
         response_meta::{Origin, ResponseMeta},
     },
 };
-
-/// How to make a call.
-#[derive(Clone, Copy)]
-pub(crate) struct Call {
-    pub(crate) route: Route,
-    /// What must work for a response.
-    pub(crate) needs: Needs,
-    /// Limit for all attempts together.
-    pub(crate) timeout: Duration,
-    /// When another attempt starts at the latest. Without `hedge`, the earlier one ends then.
-    pub(crate) attempt_timeout: Duration,
-    /// Ask a second node when the first is silent. Not for calls that block on purpose.
-    pub(crate) hedge: bool,
-    /// The size of a request or response that may be large.
-    pub(crate) bytes: usize,
-    /// Whether further attempts need a budget.
-    pub(crate) is_budgeted: bool,
-}
-
-impl Call {
-    /// For a request or response that may be large. Sent twice over a slow link, it would take twice as long.
-    pub(crate) fn carrying(self, bytes: usize) -> Self {
-        Self { bytes, ..self }
-    }
-
-    /// How long the request may be on its way before silence means anything.
-    fn transfer(&self) -> Duration {
-        let transfer = TIME_PER_BYTE * u32::try_from(self.bytes).unwrap_or(u32::MAX);
-        transfer.min(self.timeout / 2)
-    }
-
-    /// A message that cannot be sent would break off the call like a lost connection.
-    fn check_size(&self) -> Result<(), Failure> {
-        if self.bytes <= limits::MESSAGE_BYTES {
-            return Ok(());
-        }
-        let message = format!(
-            "the request has {} bytes, but the limit is {}; send less at once",
-            self.bytes,
-            limits::REQUEST_BYTES
-        );
-        let status = refusal(tonic::Code::InvalidArgument, "too_large", message);
-        Err(Failure::Refused(status))
-    }
-}
 
 /// A response with its origin and age.
 pub(crate) struct CallResponse<T> {
@@ -513,5 +468,3 @@ const MIN_REMAINING: Duration = Duration::from_millis(100);
 /// While there is no node or no budget for another attempt.
 const MIN_RECHECK: Duration = Duration::from_millis(50);
 const MAX_RECHECK: Duration = Duration::from_millis(500);
-/// At 10 Mbit/s to the leader, and from there to two followers.
-const TIME_PER_BYTE: Duration = Duration::from_nanos(2_400);
