@@ -222,6 +222,10 @@ async fn certificate_is_installed_and_renewed_with_a_pair_that_always_matches() 
     })
     .await;
 
+    // An agent that is killed before it has recorded the success of its hook runs the hook again.
+    let record = || agent.read("state/records/certificate:web.json");
+    until("the record", || record().contains("\"failure\": null")).await;
+
     // The PKCS#12 file would be different each time, but an unchanged certificate is not installed again.
     agent.start().unwrap();
     page(&listen, "/readyz", &["200 OK"]).await;
