@@ -57,7 +57,7 @@ pub fn unescape(part: &str) -> Option<String> {
     while let Some((&first, after)) = rest.split_first() {
         if first == b'%' {
             let digits = after.get(..2)?;
-            bytes.push(hex_byte(digits)?);
+            bytes.extend(hex::decode(digits).ok()?);
             rest = &after[2..];
         } else {
             bytes.push(first);
@@ -65,12 +65,6 @@ pub fn unescape(part: &str) -> Option<String> {
         }
     }
     String::from_utf8(bytes).ok()
-}
-
-fn hex_byte(digits: &[u8]) -> Option<u8> {
-    let digits = std::str::from_utf8(digits).ok()?;
-    let plain = digits.bytes().all(|digit| digit.is_ascii_hexdigit());
-    u8::from_str_radix(digits, 16).ok().filter(|_| plain)
 }
 
 /// Names and their number are cut here, where the key is invalid anyway.

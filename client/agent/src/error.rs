@@ -4,6 +4,8 @@ use std::{error::Error, process::ExitCode};
 
 use holdfast_client::{ConnectError, ContextError, ReadError};
 
+pub(crate) use holdfast_os::chain;
+
 use crate::{settings::SettingsError, socket::SocketError};
 
 /// Why a command failed. The message states what happened and what to do next.
@@ -35,7 +37,7 @@ impl CommandError {
         Self { exit, message }
     }
 
-    /// Uses the messages of an error and its mirrors.
+    /// Uses the messages of an error and its sources.
     pub(crate) fn from_error(exit: Exit, error: &dyn Error) -> Self {
         Self::new(exit, chain(error))
     }
@@ -53,18 +55,6 @@ impl CommandError {
         let red = anstyle::AnsiColor::Red.on_default().bold();
         anstream::eprintln!("{red}error{red:#}: {}", self.message);
     }
-}
-
-/// The messages of an error and its mirrors, joined with colons.
-pub(crate) fn chain(error: &dyn Error) -> String {
-    let mut text = error.to_string();
-    let mut source = error.source();
-    while let Some(cause) = source {
-        text.push_str(": ");
-        text.push_str(&cause.to_string());
-        source = cause.source();
-    }
-    text
 }
 
 impl From<SettingsError> for CommandError {

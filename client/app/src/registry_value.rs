@@ -21,7 +21,6 @@ pub fn normalized(content: &[u8]) -> Result<Vec<u8>, AppError> {
 }
 
 pub(crate) fn encode(kind: u32, data: &[u8]) -> Vec<u8> {
-    let hex = || String::from_iter(data.iter().map(|byte| format!("{byte:02x}")));
     let units = || Vec::from_iter(data.as_chunks().0.iter().copied().map(u16::from_le_bytes));
     let text = || {
         Some(
@@ -38,14 +37,14 @@ pub(crate) fn encode(kind: u32, data: &[u8]) -> Vec<u8> {
             TEXTS => serde_json::to_string(&Vec::from_iter(text()?.split_terminator('\0'))).ok()?,
             DWORD => u32::from_le_bytes(data.try_into().ok()?).to_string(),
             QWORD => u64::from_le_bytes(data.try_into().ok()?).to_string(),
-            _ => hex(),
+            _ => hex::encode(data),
         };
         Some(format!("{name} {data}\n").into_bytes())
     };
     let is_exact = |line: &Vec<u8>| decode(line).is_some_and(|(_, decoded)| decoded == data);
     readable()
         .filter(is_exact)
-        .unwrap_or_else(|| format!("hex({kind:x}) {}\n", hex()).into_bytes())
+        .unwrap_or_else(|| format!("hex({kind:x}) {}\n", hex::encode(data)).into_bytes())
 }
 
 /// The type and the data.
@@ -56,13 +55,7 @@ pub(crate) fn decode(content: &[u8]) -> Option<(u32, Vec<u8>)> {
         .trim_ascii();
     let (name, data) = line.split_once([' ', '\t']).unwrap_or((line, ""));
     let data = data.trim_ascii();
-    let bytes = || {
-        let byte = |at| u8::from_str_radix(data.get(at..at + 2)?, 16).ok();
-        (0..data.len())
-            .step_by(2)
-            .map(byte)
-            .collect::<Option<Vec<u8>>>()
-    };
+    let bytes = || hex::decode(data).ok();
     if let Some(number) = name
         .strip_prefix("hex(")
         .and_then(|it| it.strip_suffix(')'))

@@ -9,6 +9,7 @@ use holdfast_client::{
     services::ServiceError,
     transit::TransitError,
 };
+use holdfast_os::chain;
 
 use crate::convert::text::escape_lines;
 
@@ -112,18 +113,6 @@ impl From<Exit> for ExitCode {
     fn from(exit: Exit) -> Self {
         Self::from(exit as u8)
     }
-}
-
-/// The messages of an error and its sources, joined with colons.
-fn chain(error: &dyn Error) -> String {
-    let mut text = error.to_string();
-    let mut source = error.source();
-    while let Some(cause) = source {
-        text.push_str(": ");
-        text.push_str(&cause.to_string());
-        source = cause.source();
-    }
-    text
 }
 
 impl From<EnrolmentError> for CommandError {

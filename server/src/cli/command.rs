@@ -322,21 +322,12 @@ fn start_command(path: &Path) -> String {
     }
 }
 
-/// An error and its causes, without repetition.
+/// An error and its causes.
 fn describe(error: &dyn Error) -> String {
     let style = anstyle::Style::new()
         .bold()
         .fg_color(Some(anstyle::AnsiColor::Red.into()));
-    let mut text = format!("{style}error:{style:#} {error}");
-    let mut source = error.source();
-    while let Some(cause) = source {
-        let message = cause.to_string();
-        if !text.ends_with(&message) {
-            text.push_str(&format!("\n  because: {message}"));
-        }
-        source = cause.source();
-    }
-    text
+    format!("{style}error:{style:#} {}", holdfast_os::chain(error))
 }
 
 fn absolute(path: &Path) -> PathBuf {
@@ -418,9 +409,6 @@ mod tests {
             source: error,
         };
         let text = anstream::adapter::strip_str(&describe(&error)).to_string();
-        assert_eq!(
-            text,
-            "error: could not write node.toml\n  because: the disk is full"
-        );
+        assert_eq!(text, "error: could not write node.toml: the disk is full");
     }
 }

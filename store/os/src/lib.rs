@@ -13,6 +13,8 @@
 //! | [`Process`] | send a signal to a process that is not a child |
 //! | [`Family`] | find and end all descendants of a process |
 //! | [`StopSignals`], [`ReloadSignal`] | learn that this process is asked to stop, or to reload |
+//! | `systemctl` | ask systemd, and give it orders |
+//! | [`chain`] | print an error with its sources |
 //! | [`net`] | look up names, connect to any of their addresses, and listen |
 //! | [`local_socket`] | talk to another process of this machine |
 //! | [`BootTime`] | a clock that all processes share, and that nobody sets |
@@ -29,6 +31,7 @@
 mod access;
 #[cfg(any(target_os = "linux", windows))]
 mod directory_error;
+mod error_chain;
 #[cfg_attr(unix, path = "unix_files.rs")]
 #[cfg_attr(windows, path = "windows/files.rs")]
 mod files;
@@ -41,6 +44,8 @@ mod platform;
 #[cfg(any(target_os = "linux", windows))]
 mod process_group;
 mod replacement;
+#[cfg(target_os = "linux")]
+pub mod systemctl;
 pub mod windows_names;
 
 #[cfg(any(target_os = "linux", windows))]
@@ -50,6 +55,7 @@ pub use self::{
     process_group::{ProcessGroup, RunError},
 };
 pub use self::{
+    error_chain::chain,
     files::{create_file, write_options},
     platform::*,
     replacement::{Replacement, replace_file, sync_folder},

@@ -278,11 +278,7 @@ impl CertificateInfo {
             names: names.collect(),
             not_before: time(parsed.validity().not_before.timestamp()),
             not_after: time(parsed.validity().not_after.timestamp()),
-            serial: parsed
-                .raw_serial()
-                .iter()
-                .map(|byte| format!("{byte:02x}"))
-                .collect(),
+            serial: hex::encode(parsed.raw_serial()),
             fingerprint: sha256(der),
             key_id: sha256(parsed.public_key().raw),
             is_ca: parsed.is_ca(),
@@ -338,11 +334,7 @@ fn weakness(parsed: &X509Certificate<'_>) -> Option<String> {
 
 fn sha256(bytes: &[u8]) -> String {
     let digest = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, bytes);
-    digest
-        .as_ref()
-        .iter()
-        .map(|byte| format!("{byte:02x}"))
-        .collect()
+    hex::encode(digest)
 }
 
 fn time(seconds: i64) -> SystemTime {

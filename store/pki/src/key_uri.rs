@@ -107,8 +107,7 @@ fn decode(text: &str) -> Option<Vec<u8>> {
     let mut parts = text.split('%');
     let mut bytes = parts.next()?.as_bytes().to_vec();
     for part in parts {
-        let digits = part.get(..2)?;
-        bytes.push(u8::from_str_radix(digits, 16).ok()?);
+        bytes.extend(hex::decode(part.get(..2)?).ok()?);
         bytes.extend(&part.as_bytes()[2..]);
     }
     Some(bytes)

@@ -95,11 +95,11 @@ impl PublicKey {
 
 impl fmt::Debug for PublicKey {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("PublicKey(")?;
-        for byte in &self.fingerprint()[..8] {
-            write!(formatter, "{byte:02x}")?;
-        }
-        formatter.write_str("…)")
+        write!(
+            formatter,
+            "PublicKey({}…)",
+            hex::encode(&self.fingerprint()[..8])
+        )
     }
 }
 

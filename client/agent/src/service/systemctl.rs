@@ -2,42 +2,23 @@
 
 use std::{
     collections::{BTreeMap, HashMap},
-    io,
-    process::Stdio,
     sync::Arc,
     time::Duration,
 };
 
-use holdfast_os::Process;
+pub(crate) use holdfast_os::systemctl::SystemctlError;
+use holdfast_os::{Process, systemctl};
 use parking_lot::Mutex;
 use tokio::{process::Command, time::Instant};
 
 /// What `systemctl show` says.
 pub(crate) struct Properties(HashMap<String, String>);
 
-/// Why `systemctl` has not succeeded.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum SystemctlError {
-    #[error("could not start systemctl: {0}")]
-    Start(io::Error),
-    /// With its error output.
-    #[error("systemctl: {}", .0.lines().next().unwrap_or("failed"))]
-    Failed(String),
-}
-
 impl Properties {
     /// `names` are separated by commas.
     pub(crate) async fn of(unit: &str, names: &str) -> Result<Self, SystemctlError> {
         let text = systemctl(&["show", "--property", names, "--", unit]).await?;
-        let mut properties = HashMap::<String, String>::new();
-        for (name, value) in text.lines().filter_map(|line| line.split_once('=')) {
-            // Each of several commands has a line of its own.
-            properties
-                .entry(name.to_owned())
-                .or_default()
-                .push_str(value);
-        }
-        Ok(Self(properties))
+        Ok(Self(systemctl::properties(&text)))
     }
 
     /// The properties in [`STATE`], for callers that ask all the time.
@@ -67,6 +48,11 @@ impl Properties {
         matches!(self.get("ActiveState"), "inactive" | "failed") && self.get("Job").is_empty()
     }
 
+    /// Needs `ControlGroup` and `TasksCurrent`.
+    pub(crate) fn has_processes(&self) -> bool {
+        !self.get("ControlGroup").is_empty() && self.get("TasksCurrent") != "0"
+    }
+
     fn still_runs(&self) -> bool {
         let is_alive = |pid| matches!(Process::open(pid), Ok(Some(_)));
         let was_steady = self.get("ActiveState") == "active" && self.get("Job").is_empty();
@@ -81,26 +67,13 @@ pub(super) async fn is_shutting_down() -> bool {
 }
 
 pub(crate) async fn systemctl(arguments: &[&str]) -> Result<String, SystemctlError> {
-    let mut command = Command::new("systemctl");
-    command
-        .arg("--no-ask-password")
-        .args(arguments)
-        .stdin(Stdio::null())
-        .kill_on_drop(true);
-    // It would send its own errors there.
-    let output = command.env_remove("NOTIFY_SOCKET").output().await;
-    let output = output.map_err(SystemctlError::Start)?;
-    let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
-    if output.status.success() {
-        Ok(text(&output.stdout))
-    } else {
-        Err(SystemctlError::Failed(text(&output.stderr)))
-    }
+    let mut command = Command::from(systemctl::command(arguments));
+    systemctl::result(command.kill_on_drop(true).output().await)
 }
 
 /// The last state of each unit, and when it was asked for.
 static STATES: Mutex<BTreeMap<String, (Arc<Properties>, Instant)>> = Mutex::new(BTreeMap::new());
-const STATE: &str = "LoadState,ActiveState,SubState,Job,Result,NRestarts,MainPID,ControlGroup,\
+const STATE: &str = "LoadState,ActiveState,SubState,Job,Result,NRestarts,MainPID,ControlGroup,TasksCurrent,Type,\
     ExecMainStartTimestampMonotonic,ExecMainExitTimestampMonotonic,ActiveExitTimestampMonotonic,\
     InactiveExitTimestampMonotonic";
 const MAX_AGE: Duration = Duration::from_secs(30);

@@ -89,9 +89,7 @@ impl Unit {
         let Ok(properties) = self.show("ActiveState,Job,ControlGroup,TasksCurrent").await else {
             return (false, false);
         };
-        let is_empty =
-            properties.get("ControlGroup").is_empty() || properties.get("TasksCurrent") == "0";
-        (properties.is_inactive(), is_empty)
+        (properties.is_inactive(), !properties.has_processes())
     }
 
     async fn is_early(&self) -> bool {

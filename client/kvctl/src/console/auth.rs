@@ -10,7 +10,7 @@ use axum::http::{HeaderMap, Method};
 use subtle::ConstantTimeEq as _;
 use tokio::sync::Notify;
 
-use crate::{convert::text::hex, error::CommandError};
+use crate::error::CommandError;
 
 /// The credentials of one run of the console.
 pub(super) struct Auth {
@@ -112,5 +112,5 @@ pub(super) fn random() -> Result<String, CommandError> {
     getrandom::fill(&mut bytes).map_err(|error| {
         CommandError::failed(format!("the system provides no random numbers: {error}"))
     })?;
-    Ok(hex(&bytes))
+    Ok(hex::encode(bytes))
 }

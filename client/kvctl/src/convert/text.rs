@@ -67,11 +67,6 @@ pub(crate) fn is_control(character: char) -> bool {
         || matches!(character, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
-/// Lower-case hexadecimal digits.
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 /// A number with its unit, a plural noun. `bytes` are converted to the largest fitting unit.
 pub(crate) fn size(number: u64, unit: &str) -> String {
     if unit != "bytes" {

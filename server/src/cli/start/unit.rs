@@ -2,7 +2,6 @@
 
 use std::{
     path::Path,
-    process::{Command, Stdio},
     time::{Duration, Instant},
 };
 
@@ -16,7 +15,7 @@ pub(crate) fn check(dir: &Path) -> Result<(), String> {
             "--start {why}; nothing was written. Without --start, you start the node yourself with `kvd run`"
         )
     };
-    let shown = systemctl(&["show", "--property=LoadState,ExecStart", UNIT])
+    let shown = holdfast_os::systemctl::run(&["show", "--property=LoadState,ExecStart", UNIT])
         .map_err(|why| unusable(&format!("needs a running systemd ({why})")))?;
     if !shown.lines().any(|line| line == "LoadState=loaded") {
         return Err(unusable(&format!(
@@ -46,7 +45,7 @@ pub(crate) fn start(dir: &Path) -> Result<Answer, String> {
             "{why}. The node's folder is complete; see `journalctl -u holdfast`, then repeat this command"
         )
     };
-    systemctl(&["enable", "--now", UNIT])
+    holdfast_os::systemctl::run(&["enable", "--now", UNIT])
         .map_err(|why| failed(format!("{UNIT} did not start ({why})")))?;
     let (begun, mut is_announced) = (Instant::now(), false);
     loop {
@@ -68,18 +67,6 @@ pub(crate) fn start(dir: &Path) -> Result<Answer, String> {
             is_announced = true;
         }
         std::thread::sleep(POLL_INTERVAL);
-    }
-}
-
-fn systemctl(arguments: &[&str]) -> Result<String, String> {
-    let mut command = Command::new("systemctl");
-    let output = command.args(arguments).stdin(Stdio::null()).output();
-    let output = output.map_err(|error| format!("systemctl: {error}"))?;
-    let text = |bytes| String::from_utf8_lossy(bytes).trim().to_owned();
-    if output.status.success() {
-        Ok(text(&output.stdout))
-    } else {
-        Err(text(&output.stderr).replace('\n', " "))
     }
 }
 

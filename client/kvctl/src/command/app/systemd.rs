@@ -3,10 +3,10 @@
 use std::{
     collections::{BTreeSet, HashMap},
     path::Path,
-    process::Command,
 };
 
-use super::agent_settings::output_of;
+use holdfast_os::systemctl;
+
 use crate::error::CommandError;
 
 /// What systemd has said about a unit.
@@ -19,11 +19,9 @@ pub(super) struct Unit {
 impl Unit {
     pub(super) fn show(name: &str) -> Result<Self, CommandError> {
         let text = systemctl(&["show", "--", name])?;
-        let pairs = text.lines().filter_map(|line| line.split_once('='));
-        let properties = pairs.map(|(name, value)| (name.to_owned(), value.to_owned()));
         Ok(Self {
             name: name.to_owned(),
-            properties: properties.collect(),
+            properties: systemctl::properties(&text),
         })
     }
 
@@ -80,5 +78,5 @@ fn reachable(unit: &str, property: &str) -> Result<BTreeSet<String>, CommandErro
 }
 
 pub(super) fn systemctl(arguments: &[&str]) -> Result<String, CommandError> {
-    output_of(Command::new("systemctl").args(arguments))
+    systemctl::run(arguments).map_err(|error| CommandError::failed(error.to_string()))
 }

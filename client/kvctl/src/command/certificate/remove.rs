@@ -11,10 +11,7 @@ use holdfast_model::certificate::ENCRYPTS_ITEM;
 use serde_json::json;
 
 use super::{missing, parse_fingerprint, parse_name};
-use crate::{
-    command::cluster::backup::undo, convert::text::hex, error::CommandError, prompt,
-    session::Session,
-};
+use crate::{command::cluster::backup::undo, error::CommandError, prompt, session::Session};
 
 /// Discard a pending signing request and its private key; its answer can then not be imported
 #[derive(Debug, clap::Args)]
@@ -223,7 +220,8 @@ async fn uses(
     let fleet = client.fleet().list(name.prefix()).await?;
     let uses = fleet.entries.iter().filter_map(|entry| {
         let mut items = entry.report.items.iter();
-        let used = items.find(|item| item.name == "decrypted" && hex(&item.digest) == id)?;
+        let used =
+            items.find(|item| item.name == "decrypted" && hex::encode(&item.digest) == id)?;
         let service = format!("{} on {}", entry.identity, entry.instance);
         Some((service, used.result.clone()))
     });

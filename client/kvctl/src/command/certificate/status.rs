@@ -13,7 +13,7 @@ use serde_json::{Value as Json, json};
 
 use super::{missing, parse_name};
 use crate::{
-    convert::{duration, holder::holder, text::hex},
+    convert::{duration, holder::holder},
     error::CommandError,
     session::Session,
 };
@@ -112,7 +112,7 @@ impl Installed {
     pub(crate) fn of(entry: &FleetEntry, stored: &StoredCertificate) -> Self {
         let item = |name| entry.report.items.iter().find(|item| item.name == name);
         let result = |name| item(name).map_or_else(String::new, |item| item.result.clone());
-        let sha256 = item("certificate").map(|item| hex(&item.digest));
+        let sha256 = item("certificate").map(|item| hex::encode(&item.digest));
         let node = entry.report.node.clone();
         let lacks_next = lacks_next(entry, stored);
         let mut problem = entry.report.detail.clone();

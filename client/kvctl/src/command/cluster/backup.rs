@@ -12,11 +12,7 @@ use clap::Subcommand;
 use holdfast_client::{BackupFile, Client};
 use serde::Serialize;
 
-use crate::{
-    convert::{text::hex, time},
-    error::CommandError,
-    session::Session,
-};
+use crate::{convert::time, error::CommandError, session::Session};
 
 /// Create, list, verify and download backups, and restore a prefix from one
 ///
@@ -121,7 +117,7 @@ impl<'a> ContentView<'a> {
             sealed: backup.sealed,
             scheduled: backup.scheduled,
             epoch: (backup.epoch != 0).then_some(backup.epoch),
-            state_hash: hex(&backup.state_hash),
+            state_hash: hex::encode(&backup.state_hash),
             cluster_id: &backup.cluster,
         }
     }

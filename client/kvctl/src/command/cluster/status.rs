@@ -20,7 +20,7 @@ use super::{findings, member::role_name};
 use crate::{
     convert::{
         duration,
-        text::{count, hex, size},
+        text::{count, size},
         time,
     },
     error::{CommandError, Exit},
@@ -248,7 +248,8 @@ impl Observed {
             apps::show(&session.output, &self.assessments, &self.findings)?;
             let is_protected = |it: &Assessment| it.condition == Condition::Protected;
             let are_apps_safe = self.assessments.iter().all(is_protected);
-            return findings::show(&session.output, problems, &self.findings, are_apps_safe);
+            findings::show(&session.output, problems, &self.findings, are_apps_safe)?;
+            return show_limits(&session.output, status);
         }
         session
             .output
@@ -380,7 +381,10 @@ fn show(output: &Output, observed: &Observed) -> Result<(), CommandError> {
         "STATE HASH",
         "VERSION",
     ];
-    output.rows(headings, observed.member_rows())?;
+    output.rows(headings, observed.member_rows())
+}
+
+fn show_limits(output: &Output, status: &sdk::Status) -> Result<(), CommandError> {
     output.line("")?;
     output.rows(
         ["LIMIT", "USED", "MAXIMUM"],
@@ -437,7 +441,10 @@ pub(crate) fn member_row(status: &MemberStatus) -> [String; 8] {
         status.member.address.clone(),
         known(status.applied),
         known(status.lag),
-        hex(&status.state_hash).chars().take(HASH_DIGITS).collect(),
+        hex::encode(&status.state_hash)
+            .chars()
+            .take(HASH_DIGITS)
+            .collect(),
         status.version.clone(),
     ]
 }

@@ -9,9 +9,7 @@ use serde_json::json;
 use crate::{
     convert::{
         arguments::parse_key,
-        entry,
-        text::hex,
-        time,
+        entry, time,
         view::{KeyView, MetadataView, ValueView, join},
     },
     error::CommandError,
@@ -149,7 +147,7 @@ impl<'a> VersionView<'a> {
         Self {
             metadata: MetadataView::new(&version.entry),
             deleted: version.deleted,
-            digest: hex(&version.digest),
+            digest: hex::encode(&version.digest),
             value: value.map(ValueView::new),
         }
     }

@@ -7,7 +7,7 @@ use axum::http::StatusCode;
 use serde_json::Value as Json;
 
 use super::{problem::Problem, settings::ProviderSettings};
-use crate::{console::view::shorten, convert::text::hex};
+use crate::console::view::shorten;
 
 pub(super) type Claims = serde_json::Map<String, Json>;
 
@@ -181,7 +181,7 @@ fn identity(name: &str, subject: &str) -> String {
     if name.len() <= MAX_NAME_BYTES && name.chars().all(is_allowed) {
         return name;
     }
-    let suffix = hex(&digest(&SHA256, subject.as_bytes()).as_ref()[..4]);
+    let suffix = hex::encode(&digest(&SHA256, subject.as_bytes()).as_ref()[..4]);
     let kept = MAX_NAME_BYTES - 1 - suffix.len();
     format!("{:.kept$}-{suffix}", name.replace(|c| !is_allowed(c), "_"))
 }

@@ -1,6 +1,6 @@
 //! For whom an envelope was encrypted.
 
-use std::fmt::{self, Write as _};
+use std::fmt;
 
 use aws_lc_rs::digest;
 use cms::{
@@ -58,13 +58,13 @@ impl Recipient {
         let serial = id.serial_number.to_der().unwrap_or_default();
         Self::Certificate {
             issuer: issuer.unwrap_or_else(|_| id.issuer.to_string()),
-            serial: hexadecimal(serial.get(2..).unwrap_or_default()),
+            serial: hex::encode(serial.get(2..).unwrap_or_default()),
         }
     }
 
     fn key(identifier: &[u8]) -> Self {
         Self::Key {
-            identifier: hexadecimal(identifier),
+            identifier: hex::encode(identifier),
         }
     }
 }
@@ -168,22 +168,15 @@ fn key_identifier(chain: &CertificateChain) -> Option<String> {
             .extensions()
             .iter()
             .find_map(|extension| match extension.parsed_extension() {
-                ParsedExtension::SubjectKeyIdentifier(id) => Some(hexadecimal(id.0)),
+                ParsedExtension::SubjectKeyIdentifier(id) => Some(hex::encode(id.0)),
                 _ => None,
             });
     let usual = || {
         let key = &certificate.public_key().subject_public_key.data;
         let digest = digest::digest(&digest::SHA1_FOR_LEGACY_USE_ONLY, key);
-        hexadecimal(digest.as_ref())
+        hex::encode(digest.as_ref())
     };
     Some(stated.unwrap_or_else(usual))
-}
-
-fn hexadecimal(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
 }
 
 /// Bounds the time that a hostile envelope can take.

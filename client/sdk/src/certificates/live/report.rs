@@ -140,7 +140,5 @@ fn use_item((fingerprint, date): (&String, &String)) -> ReportItem {
 }
 
 fn bytes(fingerprint: &str) -> Vec<u8> {
-    let digits = (0..fingerprint.len()).step_by(2);
-    let byte = |at| u8::from_str_radix(fingerprint.get(at..at + 2)?, 16).ok();
-    digits.filter_map(byte).collect()
+    hex::decode(fingerprint).unwrap_or_default()
 }

@@ -7,7 +7,6 @@ use serde_json::{Value as Json, json};
 
 use crate::{
     command::cluster::find_member::resolve_for_removal,
-    convert::text::hex,
     error::CommandError,
     output::{BAD, GOOD, STRONG, WARNING},
     session::Session,
@@ -100,7 +99,7 @@ fn report_json(report: &AuditReport) -> Json {
         "name": report.name,
         "first": non_zero(report.first),
         "last": non_zero(report.last),
-        "head": hex(&report.head),
+        "head": hex::encode(&report.head),
         "records": report.records,
         "segments": report.segments,
         "anchors": report.anchors,

@@ -5,7 +5,7 @@ use serde_json::{Value as Json, json};
 
 use super::find;
 use crate::{
-    convert::text::{count, hex},
+    convert::text::count,
     error::CommandError,
     output::{GOOD, Output},
     session::Session,
@@ -72,7 +72,7 @@ fn show(output: &Output, found: &VerifiedBackup, drill: bool) -> Result<(), Comm
         found.backup.revision,
         count(found.keys, "key"),
         count(found.past_rows, "older version"),
-        hex(&found.state_hash),
+        hex::encode(&found.state_hash),
         found.took.as_millis(),
     ))
 }
@@ -85,7 +85,7 @@ fn found_json(found: &VerifiedBackup, drill: bool) -> Json {
         "revision": found.backup.revision,
         "keys": found.keys,
         "past_rows": found.past_rows,
-        "state_hash": hex(&found.state_hash),
+        "state_hash": hex::encode(&found.state_hash),
         "took_ms": u64::try_from(found.took.as_millis()).unwrap_or(u64::MAX),
     })
 }

@@ -24,7 +24,7 @@ use crate::{
 pub(super) fn set_name(set: &[u8]) -> String {
     match set.try_into() {
         Ok(set) => SetId::from_bytes(set).to_string(),
-        Err(_) => set.iter().map(|byte| format!("{byte:02x}")).collect(),
+        Err(_) => hex::encode(set),
     }
 }
 

@@ -10,7 +10,7 @@ use crate::{
         cluster::{findings, member::MemberView},
         condition,
     },
-    convert::{text::hex, time, view::join},
+    convert::{time, view::join},
 };
 
 pub(super) fn status_json(cluster: &str, observed: &Observed) -> Json {
@@ -53,7 +53,7 @@ fn member_status_json(status: &MemberStatus, lag_seconds: Option<f64>) -> Json {
         "applied": status.applied,
         "lag": status.lag,
         "revision": status.revision,
-        "state_hash": hex(&status.state_hash),
+        "state_hash": hex::encode(&status.state_hash),
         "version": status.version,
         "problem": status.problem,
         "backup_at": status.backup_at.map(time::rfc3339),

@@ -9,7 +9,7 @@ use serde_json::{Value as Json, json};
 use crate::{
     convert::{
         duration,
-        text::{count, hex},
+        text::count,
         time::{self, from_system_time},
         view::join,
     },
@@ -160,7 +160,7 @@ fn entry_json(entry: &FleetEntry) -> Json {
     let items = report.items.iter().map(|item| {
         json!({
             "name": item.name,
-            "digest": hex(&item.digest),
+            "digest": hex::encode(&item.digest),
             "result": item.result,
             "failed": item.failed,
         })
