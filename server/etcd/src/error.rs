@@ -186,7 +186,7 @@ fn refused(refusal: &Refusal) -> Status {
         Reason::Compacted => compacted(),
         Reason::FutureRevision => future_revision(),
         Reason::StateFull => no_space(),
-        Reason::TooLarge if &*refusal.limit == "answer bytes" => response_too_large(refusal),
+        Reason::TooLarge if refusal.is_about_reply_size() => response_too_large(refusal),
         Reason::TooLarge => too_large(),
         Reason::IsSecret => permission_denied(),
         Reason::TooMany | Reason::TooManySessions => too_many_requests(),

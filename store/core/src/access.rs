@@ -39,7 +39,7 @@ pub use self::{
 use crate::{
     hash::RollingHash,
     limits::Limits,
-    reply::{Reason, Refusal},
+    reply::{Cause, Refusal},
     token::TokenDigest,
 };
 
@@ -53,12 +53,6 @@ pub enum PolicyError {
     /// The role name is invalid.
     #[error("a role name has 1 to 63 characters of a-z, 0-9, '.', '_' and '-'")]
     RoleName,
-    /// The role lacks a rule that is to be removed.
-    #[error("the role has no rule `{0}`; `kvctl role list` shows its rules")]
-    NoSuchRule(Rule),
-    /// A change would leave a role without rules.
-    #[error("a role needs at least one rule; `kvctl role remove` deletes the whole role")]
-    LastRule,
     /// The role has too many rules.
     #[error(
         "a role has at most {} rules; split it into two roles",
@@ -215,7 +209,7 @@ impl Access {
         self.check_not_for_sign_in(&role, now)?;
         let new = !self.roles.contains_key(role.name());
         if new && self.roles.len() >= limits::ROLES {
-            return Err(too_many("roles", limits::ROLES));
+            return Err(Cause::TooManyRoles(limits::ROLES).into());
         }
         self.change(now, |access| access.insert_role(role))
     }
@@ -224,9 +218,7 @@ impl Access {
     pub(crate) fn create_role(&mut self, role: Role, now: Timestamp) -> Result<(), Refusal> {
         let name = role.name();
         if self.roles.contains_key(name) {
-            let message =
-                format!("the role {name} exists; nothing was changed, use `kvctl role change`");
-            return Err(Refusal::new(Reason::Invalid, message));
+            return Err(Cause::RoleExists(name).into());
         }
         self.set_role(role, now)
     }
@@ -240,35 +232,23 @@ impl Access {
         let name = change.add.name();
         check_not_built_in(name)?;
         let Some(role) = self.role(name) else {
-            return Err(Refusal::new(Reason::Invalid, unknown_role(name)));
+            return Err(Cause::RoleMissing(name).into());
         };
-        let role = change.applied_to(role).map_err(|error| {
-            Refusal::new(Reason::Invalid, format!("nothing was changed: {error}"))
-        })?;
-        self.set_role(role, now)
+        self.set_role(change.applied_to(role)?, now)
     }
 
     /// Removes a role that is not granted to anyone.
     pub(crate) fn remove_role(&mut self, name: &str, now: Timestamp) -> Result<(), Refusal> {
         check_not_built_in(name)?;
         if !self.roles.contains_key(name) {
-            return Err(Refusal::new(Reason::Invalid, unknown_role(name)));
+            return Err(Cause::RoleMissing(name).into());
         }
         let holder = self.grants.iter().find(|(_, roles)| has(roles, name));
         if let Some((identity, _)) = holder {
-            let message = format!(
-                "{identity} is granted {name}; nothing was changed; take it away first with \
-                 `kvctl grant remove {} {name}`",
-                short_name(identity)
-            );
-            return Err(Refusal::new(Reason::Invalid, message));
+            return Err(Cause::RoleGranted(identity, name).into());
         }
         if let Some(token) = self.tokens_with_role(name, now).map(|it| it.id).next() {
-            let message = format!(
-                "a token grants {name}; nothing was changed; revoke it first with `kvctl identity token revoke \
-                 {token:016x}`"
-            );
-            return Err(Refusal::new(Reason::Invalid, message));
+            return Err(Cause::RoleInToken(name, token).into());
         }
         self.change(now, |access| access.drop_role(name))
     }
@@ -286,14 +266,11 @@ impl Access {
             remove,
         } = grant;
         if self.is_revoked(&identity) && !add.is_empty() {
-            let message = format!(
-                "{identity} was revoked, and stays so; nothing was granted; issue another name"
-            );
-            return Err(Refusal::new(Reason::Invalid, message));
+            return Err(Cause::GrantToRevoked(&identity).into());
         }
         let named = add.iter().chain(&remove);
         if let Some(missing) = named.into_iter().find(|name| self.role(name).is_none()) {
-            return Err(Refusal::new(Reason::Invalid, unknown_role(missing)));
+            return Err(Cause::RoleMissing(missing).into());
         }
         let mut roles = self.roles_of(&identity);
         roles.extend(add);
@@ -301,11 +278,11 @@ impl Access {
         roles.sort_unstable();
         roles.dedup();
         if roles.len() > limits::GRANT_ROLES {
-            return Err(too_many("roles of this identity", limits::GRANT_ROLES));
+            return Err(Cause::TooManyRolesOfIdentity(limits::GRANT_ROLES).into());
         }
         let new = !roles.is_empty() && !self.grants.contains_key(&identity);
         if new && self.grants.len() >= capacity.grants {
-            return Err(too_many("identities with roles", capacity.grants));
+            return Err(Cause::TooManyGrants(capacity.grants).into());
         }
         self.change(now, |access| {
             access.store_default_grants();
@@ -332,12 +309,7 @@ impl Access {
         let mut changed = self.clone();
         change(&mut changed);
         if !changed.has_admin(now) {
-            return Err(Refusal::new(
-                Reason::LastAdmin,
-                "after this nobody who holds a certificate could change roles and grants any more; \
-                 nothing was changed; give somebody else a certificate and the role admin first: \
-                 `kvctl identity issue NAME`, `kvctl grant add NAME admin`",
-            ));
+            return Err(Cause::LastAdmin.into());
         }
         *self = changed;
         Ok(())
@@ -368,7 +340,7 @@ pub fn check_identity(identity: &str) -> Result<(), PolicyError> {
 }
 
 /// The name as `kvctl` takes it.
-fn short_name(identity: &str) -> &str {
+pub(crate) fn short_name(identity: &str) -> &str {
     identity.strip_prefix(CLIENT).unwrap_or(identity)
 }
 
@@ -386,19 +358,9 @@ fn has(roles: &[Arc<str>], name: &str) -> bool {
 
 fn check_not_built_in(name: &str) -> Result<(), Refusal> {
     if is_built_in(name) {
-        let message = format!("{name} is built in and cannot be changed; make a role of your own");
-        return Err(Refusal::new(Reason::Invalid, message));
+        return Err(Cause::RoleBuiltIn(name).into());
     }
     Ok(())
-}
-
-fn unknown_role(name: &str) -> String {
-    format!("there is no role {name}; nothing was changed; see `kvctl role list`")
-}
-
-fn too_many(what: &str, limit: usize) -> Refusal {
-    let message = format!("there are {limit} {what} already, which is the most there can be");
-    Refusal::new(Reason::TooMany, message)
 }
 
 const CLIENT: &str = "client/";

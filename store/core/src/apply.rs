@@ -17,7 +17,7 @@ use crate::{
     keyring,
     member::RemovalRecord,
     recent::Change,
-    reply::{DeleteResult, Reason, Refusal, Reply, ReplyBody},
+    reply::{Cause, DeleteResult, Reason, Refusal, Reply, ReplyBody},
     retention,
     session::Verdict,
     token::Token,
@@ -198,11 +198,7 @@ fn perform(
         }
         Body::LeaseExpire { term, leases } => {
             if term != context.term {
-                let message = format!(
-                    "leases were to end in term {term}, but the log is at term {}; nothing ended",
-                    context.term
-                );
-                return Err(Refusal::new(Reason::StaleTerm, message).numbers(context.term, term));
+                return Err(Cause::ExpiryOfOldTerm(term, context.term).into());
             }
             let leases = state.leases.expired(&leases);
             Ok(end_leases(state, &stamp, &leases, effects))

@@ -13,7 +13,7 @@ use imbl::OrdMap;
 
 use crate::{
     hash::{RollingHash, RowBuffer, RowHash},
-    reply::{Reason, Refusal},
+    reply::{Cause, Refusal},
 };
 
 /// Hash of a member's chain of audit records up to some record.
@@ -49,12 +49,7 @@ impl Anchors {
         if let Some(newest) = self.of(member).next_back()
             && newest.sequence >= sequence
         {
-            let message = format!(
-                "the audit log of member {member} is anchored up to record {} already, and {sequence} \
-                 is not after it; if that node lost records, see `kvctl audit verify`",
-                newest.sequence
-            );
-            return Err(Refusal::new(Reason::Invalid, message).numbers(newest.sequence, sequence));
+            return Err(Cause::AnchorOutOfOrder(member, newest.sequence, sequence).into());
         }
         self.insert(member, Anchor { sequence, hash, at });
         while self.of(member).count() > limits::AUDIT_ANCHORS {
@@ -115,6 +110,6 @@ impl AnchorHash {
 
 impl fmt::Debug for AnchorHash {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        f.write_str(&hex::encode(self.0))
     }
 }

@@ -28,7 +28,7 @@ use crate::{
     State,
     hash::{RollingHash, RowBuffer, RowHash},
     member::Role,
-    reply::{Reason, Refusal},
+    reply::{Cause, Refusal},
     token::Tokens,
 };
 
@@ -138,8 +138,7 @@ impl State {
             Some(member) => {
                 let removed = self.member(member).is_some_and(|member| member.removed);
                 if !removed {
-                    let message = format!("member {member} was not removed; remove it first");
-                    return Err(Refusal::new(Reason::MemberMissing, message));
+                    return Err(Cause::MemberNotRemoved(member).into());
                 }
                 self.authority_after(member)
             }
@@ -157,11 +156,7 @@ impl State {
         }
         let newest = self.authorities.newest();
         if newest.is_some_and(|newest| newest.certificate != wanted.replaces) {
-            return Err(Refusal::new(
-                Reason::Conflict,
-                "the node that was asked has not taken the newest authority yet; nothing was \
-                 changed: ask again in a moment",
-            ));
+            return Err(Cause::CaOutdated.into());
         }
         let generation = newest.map_or(FIRST_GENERATION, |newest| newest.generation) + 1;
         if newest.is_none() {
@@ -194,11 +189,7 @@ impl State {
     pub(crate) fn begin_authority(&mut self, begin: AuthorityBegin) -> Result<(), Refusal> {
         let next = self.authorities.pending(begin.generation)?;
         if !next.taken.is_empty() || next.certificate != begin.replaces {
-            let message = format!(
-                "authority {} was made already; nothing was changed",
-                begin.generation
-            );
-            return Err(Refusal::new(Reason::Conflict, message));
+            return Err(Cause::CaExists(begin.generation).into());
         }
         self.authorities.set(Authority {
             certificate: begin.certificate,
@@ -211,11 +202,7 @@ impl State {
         self.members.check_known(taken.member)?;
         let found = self.authorities.all.get(&taken.generation);
         let Some(found) = found.filter(|found| found.certificate == taken.certificate) else {
-            let message = format!(
-                "there is no authority {} with that certificate; nothing was changed",
-                taken.generation
-            );
-            return Err(Refusal::new(Reason::Conflict, message));
+            return Err(Cause::CaMissing(taken.generation).into());
         };
         let mut found = Authority::clone(found);
         found.taken.insert(taken.member);
@@ -241,12 +228,7 @@ impl State {
             voters().count(),
         );
         if 2 * have <= all {
-            let message = format!(
-                "{have} of {all} voters have taken authority {}; authority {generation} is \
-                 trusted until most of them have",
-                next.generation
-            );
-            return Err(Refusal::new(Reason::Conflict, message).numbers(have as u64, all as u64));
+            return Err(Cause::CaLacksMajority(have, all, next.generation, generation).into());
         }
         if let Some(old) = self.authorities.all.get(&generation) {
             self.authorities.set(Authority {
@@ -299,10 +281,7 @@ impl Authorities {
     fn pending(&self, generation: u64) -> Result<Authority, Refusal> {
         match self.next() {
             Some(next) if next.generation == generation => Ok(Authority::clone(next)),
-            _ => {
-                let message = format!("authority {generation} is not wanted; nothing was changed");
-                Err(Refusal::new(Reason::Conflict, message))
-            }
+            _ => Err(Cause::CaNotRequested(generation).into()),
         }
     }
 
@@ -351,16 +330,10 @@ impl Authority {
 fn rotation_in_progress(next: &Authority) -> Refusal {
     let cause = next.cause.as_ref();
     let author = cause.map_or("nobody", |cause| &*cause.author);
-    let why = cause
-        .and_then(|cause| cause.member)
-        .map_or_else(String::new, |member| {
-            format!(", because of member {member}")
-        });
-    let message = format!(
-        "the authority is being replaced already{why}, as {author} asked with another key; whoever \
-         began it has to end it; nothing was changed"
-    );
-    Refusal::new(Reason::Conflict, message)
+    match cause.and_then(|cause| cause.member) {
+        Some(member) => Cause::CaRotatingAfterRemoval(member, author).into(),
+        None => Cause::CaRotating(author).into(),
+    }
 }
 
 fn row_hash(authority: &Authority) -> RowHash {

@@ -14,7 +14,7 @@ use holdfast_proto::{Timestamp, limits::CLOCK_APART_MS, log::v1 as wire};
 use crate::{
     State,
     hash::RowBuffer,
-    reply::{Reason, Refusal},
+    reply::{Cause, Refusal},
 };
 
 /// Cluster time.
@@ -87,9 +87,7 @@ impl State {
     /// Sets cluster time back. Whatever has ended stays so.
     pub(crate) fn correct_time(&mut self, to: Timestamp) -> Result<(), Refusal> {
         if self.version < JUMPS_VERSION {
-            let message =
-                "a correction of the time needs cluster version 3; update every node first";
-            return Err(Refusal::new(Reason::Invalid, message));
+            return Err(Cause::TimeNeedsVersion.into());
         }
         if self.clock.now.millis_since(to) <= CLOCK_APART_MS {
             return Ok(());

@@ -13,7 +13,7 @@ use crate::{
     keyring::{Wrap, secret::wrap_bytes},
     keyspace::{history_bytes, present_bytes},
     recent::{Change, ChangeEvent, ChangeEvents},
-    reply::{Reason, Refusal},
+    reply::{Cause, Refusal},
     reserve, retention,
 };
 
@@ -62,13 +62,7 @@ pub(crate) fn check_capacity(state: &State, staged: &Staged) -> Result<(), Refus
         && !reserve::has_room(state, staged)
     {
         let most = state.limits.state_bytes;
-        let message = format!(
-            "the store holds {used} of {most} bytes and has no room for this; delete keys, or keep \
-             less history"
-        );
-        return Err(Refusal::new(Reason::StateFull, message)
-            .numbers(used, most)
-            .limit("state bytes"));
+        return Err(Cause::StateFull(used, most).into());
     }
     Ok(())
 }

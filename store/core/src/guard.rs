@@ -7,7 +7,7 @@ use holdfast_proto::{KeyRange, log::v1 as wire};
 
 use crate::{
     State,
-    reply::{Reason, Refusal},
+    reply::{Cause, Refusal},
 };
 
 /// The conditions of a checked command.
@@ -53,10 +53,7 @@ impl Guard {
         if self.unchanged.iter().all(is_unchanged) {
             Ok(self.spared)
         } else {
-            Err(Refusal::new(
-                Reason::Outdated,
-                "keys have changed since the request was checked; repeat it",
-            ))
+            Err(Cause::GuardOutdated.into())
         }
     }
 }

@@ -41,7 +41,7 @@ use crate::{
     State,
     entry::VersionId,
     hash::RollingHash,
-    reply::{Reason, Refusal},
+    reply::{Cause, Refusal},
 };
 
 #[derive(Clone, Default)]
@@ -103,16 +103,11 @@ impl Keyring {
 
     /// Checks that secrets are accepted. Returns the newest epoch.
     fn check_accepts_secrets(&self) -> Result<u64, Refusal> {
-        let refuse = |why: &str| Err(Refusal::new(Reason::NoKeyring, why));
         match (&self.recovery, self.newest_number()) {
-            (None, _) | (_, 0) => refuse(
-                "this cluster has no keyring yet, so it takes no secrets; make its recovery shares \
-                 with `kvctl keyring init-recovery`",
-            ),
-            (Some(recovery), _) if recovery.verified_at.is_none() => refuse(
-                "no secret is taken until the recovery shares were shown to work; do that with \
-                 `kvctl keyring verify-recovery`",
-            ),
+            (None, _) | (_, 0) => Err(Cause::NoKeyringForSecrets.into()),
+            (Some(recovery), _) if recovery.verified_at.is_none() => {
+                Err(Cause::SharesUnverified.into())
+            }
             (Some(_), newest) => Ok(newest),
         }
     }

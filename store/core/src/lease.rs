@@ -16,7 +16,7 @@ use imbl::{OrdMap, OrdSet};
 use crate::{
     hash::{RollingHash, RowBuffer, RowHash},
     limits::Limits,
-    reply::{Reason, Refusal},
+    reply::{Cause, Refusal},
 };
 
 /// A granted lease.
@@ -54,22 +54,13 @@ impl Leases {
         limits: &Limits,
     ) -> Result<(), Refusal> {
         if !limits::LEASE_TTL_MS.contains(&ttl_ms) {
-            let (least, most) = (limits::LEASE_TTL_MS.start(), limits::LEASE_TTL_MS.end());
-            let message = format!("a lease lives {least} to {most} ms, not {ttl_ms}");
-            return Err(Refusal::new(Reason::Invalid, message).numbers(ttl_ms, *most));
+            return Err(Cause::LeaseTtl(ttl_ms).into());
         }
         if self.all.contains_key(&id) {
-            let message = format!("lease {id} exists already; take another id");
-            return Err(Refusal::new(Reason::LeaseExists, message));
+            return Err(Cause::LeaseExists(id).into());
         }
         if self.all.len() >= limits.leases {
-            let message = format!(
-                "there are {} leases, the most there can be; revoke some",
-                self.all.len()
-            );
-            return Err(Refusal::new(Reason::TooMany, message)
-                .numbers(self.all.len() as u64, limits.leases as u64)
-                .limit("leases"));
+            return Err(Cause::TooManyLeases(self.all.len(), limits.leases).into());
         }
         self.insert(id, ttl_ms, at);
         Ok(())
@@ -115,7 +106,7 @@ impl Leases {
         if self.all.contains_key(&id) {
             return Ok(());
         }
-        Err(missing(id))
+        Err(Cause::LeaseMissing(id).into())
     }
 
     /// Moves a key from one lease to another.
@@ -130,11 +121,6 @@ impl Leases {
             lease.keys.insert(key.clone());
         }
     }
-}
-
-pub(crate) fn missing(id: LeaseId) -> Refusal {
-    let message = format!("there is no lease {id}: it ran out or was revoked; grant a new one");
-    Refusal::new(Reason::LeaseMissing, message)
 }
 
 fn row_hash(id: LeaseId, ttl_ms: u64, granted_at: Timestamp) -> RowHash {

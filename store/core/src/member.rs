@@ -12,7 +12,7 @@ use imbl::OrdMap;
 use crate::{
     command::ClusterInit,
     hash::{RollingHash, RowBuffer, RowHash},
-    reply::{Reason, Refusal},
+    reply::{Cause, Refusal},
 };
 
 /// Role of a member in consensus.
@@ -84,11 +84,7 @@ impl Members {
     /// Initializes the cluster with its first member.
     pub(crate) fn init(&mut self, init: ClusterInit, at: Timestamp) -> Result<(), Refusal> {
         if let Some(cluster) = &self.cluster {
-            let message = format!(
-                "this cluster was founded as {:?} already; start a new one in an empty folder",
-                cluster.name
-            );
-            return Err(Refusal::new(Reason::NameTaken, message));
+            return Err(Cause::ClusterExists(&cluster.name).into());
         }
         self.cluster = Some(ClusterInfo {
             lineage: Arc::clone(&init.cluster_id),
@@ -112,19 +108,11 @@ impl Members {
     /// Checks that a node with this name can join.
     pub(crate) fn check_capacity(&self, name: &NodeName) -> Result<(), Refusal> {
         if let Some(member) = self.present().find(|member| member.name == *name) {
-            let message = format!(
-                "member {} is called {name} already; take another name, or remove that member first",
-                member.id
-            );
-            return Err(Refusal::new(Reason::NameTaken, message));
+            return Err(Cause::MemberNameTaken(member.id, name).into());
         }
         let count = self.present().count();
         if count >= limits::MEMBERS {
-            let message =
-                format!("the cluster has {count} members, the most there can be; remove one first");
-            return Err(Refusal::new(Reason::TooMany, message)
-                .numbers(count as u64, limits::MEMBERS as u64)
-                .limit("members"));
+            return Err(Cause::TooManyMembers(count).into());
         }
         Ok(())
     }
@@ -164,12 +152,7 @@ impl Members {
         if role
             .is_some_and(|role| role != member.role && [role, member.role].contains(&Role::Witness))
         {
-            let message = format!(
-                "a member cannot become a witness, nor a witness anything else; remove {} and join \
-                 it anew",
-                member.name
-            );
-            return Err(Refusal::new(Reason::NotAllowed, message));
+            return Err(Cause::WitnessChange(&member.name).into());
         }
         member.address = address.unwrap_or(member.address);
         member.role = role.unwrap_or(member.role);
@@ -180,17 +163,11 @@ impl Members {
     pub(crate) fn remove(&mut self, id: NodeId, removal: RemovalRecord) -> Result<(), Refusal> {
         let mut member = self.find(id)?.clone();
         if self.present().count() == 1 {
-            return Err(Refusal::new(
-                Reason::Invalid,
-                "the last member cannot be removed; stop the node instead",
-            ));
+            return Err(Cause::LastMember.into());
         }
         let is_server = |other: &&Arc<Member>| other.id != id && other.role != Role::Witness;
         if !self.present().any(|other| is_server(&other)) {
-            return Err(Refusal::new(
-                Reason::Invalid,
-                "witnesses alone would be left; let another node in first",
-            ));
+            return Err(Cause::OnlyWitnesses.into());
         }
         member.removed = true;
         member.removal = Some(removal);
@@ -218,14 +195,8 @@ impl Members {
     pub(crate) fn find(&self, id: NodeId) -> Result<&Member, Refusal> {
         match self.all.get(&id) {
             Some(member) if !member.removed => Ok(member),
-            Some(_) => Err(Refusal::new(
-                Reason::MemberMissing,
-                format!("member {id} was removed; its id is never used again"),
-            )),
-            None => Err(Refusal::new(
-                Reason::MemberMissing,
-                format!("there is no member {id}; list the members to see who there is"),
-            )),
+            Some(_) => Err(Cause::MemberRemoved(id).into()),
+            None => Err(Cause::MemberMissing(id).into()),
         }
     }
 }

@@ -3,16 +3,17 @@
 //! A reply is stored with its request id and returned again if the request is repeated. Entries in replies are
 //! shared with the state.
 
+mod cause;
 mod row;
 mod wording;
 
-use std::sync::Arc;
+use std::{fmt, sync::Arc};
 
 use holdfast_proto::{Key, LeaseId, NodeId};
 
 pub use holdfast_proto::log::v1::refusal::Reason;
 
-pub(crate) use row::entries_bytes;
+pub(crate) use self::{cause::Cause, row::entries_bytes, wording::Wording};
 
 use crate::{entry::KeyEntry, member::Role};
 
@@ -114,8 +115,7 @@ pub struct Refusal {
     pub reason: Reason,
     /// Explanation and advice for operators. Never contains a value.
     ///
-    /// Stored with the request and part of the state hash: to change a text makes members that run different
-    /// versions diverge. `Display` gives the text to show.
+    /// Stored with the request, and part of the state hash. `Display` gives the text to show.
     pub message: Arc<str>,
     /// The affected key.
     pub key: Option<Key>,
@@ -125,6 +125,7 @@ pub struct Refusal {
     pub expected: u64,
     /// Name of the exceeded limit. Empty: none.
     pub limit: Arc<str>,
+    pub(crate) wording: Wording,
 }
 
 impl Reply {
@@ -151,7 +152,7 @@ impl Reply {
 }
 
 impl Refusal {
-    /// A refusal without key and numbers.
+    /// A refusal before or outside `apply`, which is never stored.
     pub fn new(reason: Reason, message: impl Into<Arc<str>>) -> Self {
         Self {
             reason,
@@ -160,7 +161,18 @@ impl Refusal {
             found: 0,
             expected: 0,
             limit: Arc::default(),
+            wording: Wording::default(),
         }
+    }
+
+    /// The number of keys in a deletion that was refused because they are too many.
+    pub fn excessive_keys(&self) -> Option<u64> {
+        (&*self.limit == cause::KEYS_OF_A_REQUEST).then_some(self.found)
+    }
+
+    /// Whether the reply would have been too large, and not the request.
+    pub fn is_about_reply_size(&self) -> bool {
+        &*self.limit == cause::REPLY_BYTES
     }
 
     /// Adds the affected key.
@@ -174,10 +186,10 @@ impl Refusal {
         (self.found, self.expected) = (found, expected);
         self
     }
+}
 
-    /// Adds the name of the exceeded limit.
-    pub(crate) fn limit(mut self, limit: &'static str) -> Self {
-        self.limit = limit.into();
-        self
+impl fmt::Display for Refusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.wording.0.as_ref().unwrap_or(&self.message))
     }
 }

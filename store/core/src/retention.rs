@@ -20,7 +20,7 @@ use crate::{
     apply::Effects,
     hash::{RollingHash, RowBuffer, RowHash},
     keyspace::History,
-    reply::{Reason, Refusal},
+    reply::{Cause, Refusal},
 };
 
 /// How much history a key keeps.
@@ -76,11 +76,7 @@ impl Policies {
         }
         if known.is_none() && self.all.len() >= limits::RETENTION_PREFIXES {
             let count = self.all.len() as u64;
-            let message =
-                format!("{count} prefixes have a retention of their own; take one away first");
-            return Err(Refusal::new(Reason::TooMany, message)
-                .numbers(count, limits::RETENTION_PREFIXES as u64)
-                .limit("retention prefixes"));
+            return Err(Cause::TooManyRetentions(count).into());
         }
         self.insert(
             prefix,
@@ -266,15 +262,10 @@ pub(crate) fn check_compaction(
     revision: u64,
 ) -> Result<(), Refusal> {
     if revision <= compacted {
-        let message = format!("revision {} is compacted already", compacted);
-        return Err(Refusal::new(Reason::Compacted, message).numbers(compacted, revision));
+        return Err(Cause::CompactedAlready(compacted, revision).into());
     }
     if revision > state.revision {
-        let message = format!(
-            "the newest revision is {}; compact up to that",
-            state.revision
-        );
-        return Err(Refusal::new(Reason::FutureRevision, message).numbers(state.revision, revision));
+        return Err(Cause::CompactionOfFuture(state.revision, revision).into());
     }
     Ok(())
 }

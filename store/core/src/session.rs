@@ -12,7 +12,7 @@ use imbl::{OrdMap, OrdSet};
 use crate::{
     hash::{RollingHash, RowBuffer, RowHash},
     limits::Limits,
-    reply::{Reason, Refusal, Reply},
+    reply::{Cause, Refusal, Reply},
 };
 
 /// Memory used per reply in addition to its content, in bytes.
@@ -92,15 +92,7 @@ impl Sessions {
         if self.all.len() < limits.sessions {
             return Verdict::Fresh;
         }
-        let message = format!(
-            "{} clients are writing, the most there can be; use fewer, or wait until some are idle",
-            self.all.len()
-        );
-        Verdict::Refused(
-            Refusal::new(Reason::TooManySessions, message)
-                .numbers(self.all.len() as u64, limits.sessions as u64)
-                .limit("sessions"),
-        )
+        Verdict::Refused(Cause::TooManySessions(self.all.len(), limits.sessions).into())
     }
 
     fn update_seen(&mut self, id: SessionId, before: u64, steady_ms: u64) {
@@ -206,24 +198,18 @@ impl Sessions {
 impl Session {
     fn check(&self, id: &RequestId, limits: &Limits) -> Verdict {
         if id.sequence < self.floor {
-            return Verdict::Refused(request_forgotten(id.sequence));
+            return Verdict::Refused(Cause::RequestForgotten(id.sequence).into());
         }
         if let Some(stored) = self.stored(id.sequence) {
             return match &stored.reply {
                 Some(reply) => Verdict::Repeat(reply.clone()),
-                None => Verdict::Refused(request_forgotten(id.sequence)),
+                None => Verdict::Refused(Cause::RequestForgotten(id.sequence).into()),
             };
         }
         let known = self.floor.max(id.first_incomplete);
         let open = id.sequence.saturating_sub(known);
         if open >= limits.session_window {
-            let message =
-                format!("the session has {open} requests without an answer; wait for some of them");
-            return Verdict::Refused(
-                Refusal::new(Reason::TooMany, message)
-                    .numbers(open, limits.session_window)
-                    .limit("requests a session"),
-            );
+            return Verdict::Refused(Cause::TooManyRequests(open, limits.session_window).into());
         }
         Verdict::Fresh
     }
@@ -302,14 +288,6 @@ impl Totals {
         self.bytes -= stored.bytes;
         self.hash.remove(stored.row);
     }
-}
-
-fn request_forgotten(sequence: u64) -> Refusal {
-    let message = format!(
-        "request {sequence} of this session is not applied again, and its answer is no longer \
-         kept; read the keys to see what it did"
-    );
-    Refusal::new(Reason::RequestForgotten, message)
 }
 
 fn session_hash(id: SessionId, floor: u64, seen_ms: u64) -> RowHash {

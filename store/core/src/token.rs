@@ -9,7 +9,7 @@ use crate::{
     TimeJump,
     hash::{RollingHash, RowBuffer, RowHash},
     member::Role,
-    reply::{Reason, Refusal},
+    reply::{Cause, Refusal},
 };
 
 /// BLAKE3-256 of a token's secret.
@@ -43,28 +43,13 @@ impl Tokens {
         self.remove_expired(now);
         let life_ms = token.expires.millis_since(now);
         if life_ms == 0 || life_ms > limits::TOKEN_TTL_MS {
-            let message = format!(
-                "a token must run out within {} ms from now, and not before now",
-                limits::TOKEN_TTL_MS
-            );
-            return Err(
-                Refusal::new(Reason::Invalid, message).numbers(life_ms, limits::TOKEN_TTL_MS)
-            );
+            return Err(Cause::TokenTtl(life_ms).into());
         }
         if self.all.contains_key(&digest) {
-            return Err(Refusal::new(
-                Reason::TokenInvalid,
-                "there is such a token already; make a new one",
-            ));
+            return Err(Cause::TokenExists.into());
         }
         if self.all.len() >= limits::TOKENS {
-            let message = format!(
-                "{} tokens are unused; use one, or wait until one runs out",
-                self.all.len()
-            );
-            return Err(Refusal::new(Reason::TooMany, message)
-                .numbers(self.all.len() as u64, limits::TOKENS as u64)
-                .limit("unused tokens"));
+            return Err(Cause::TooManyTokens(self.all.len()).into());
         }
         self.insert(digest, token);
         Ok(())
@@ -77,19 +62,12 @@ impl Tokens {
         name: &NodeName,
         now: Timestamp,
     ) -> Result<Role, Refusal> {
-        let refuse = |message: String| Err(Refusal::new(Reason::TokenInvalid, message));
         match self.all.get(&digest) {
-            None => refuse(
-                "the token is unknown, was used, or ran out; ask an operator for a new one".into(),
-            ),
-            Some(token) if token.expires <= now => {
-                refuse("the token ran out; ask an operator for a new one".into())
-            }
+            None => Err(Cause::TokenUnknown.into()),
+            Some(token) if token.expires <= now => Err(Cause::TokenExpired.into()),
             Some(Token {
                 name: Some(meant), ..
-            }) if meant != name => refuse(format!(
-                "the token is for a node called {meant}, not {name}"
-            )),
+            }) if meant != name => Err(Cause::TokenForOther(meant, name).into()),
             Some(token) => Ok(token.role),
         }
     }

@@ -18,13 +18,12 @@ use crate::{
     guard::Spared,
     hash::Digest,
     keyring::Wrap,
-    lease,
     operation::{
         DeleteOperation, LeaseChoice, Operation, PutOperation, RangeOperation, Transaction,
     },
     range::ReadError,
     reply::{
-        DeleteResult, OperationResult, PutResult, RangeResult, Reason, Refusal, TransactionResult,
+        Cause, DeleteResult, OperationResult, PutResult, RangeResult, Refusal, TransactionResult,
         entries_bytes,
     },
     work,
@@ -64,10 +63,7 @@ pub(crate) fn delete(
     let range = &command.delete.range;
     if let Some(expected) = command.expected {
         let Some(key) = range.as_single() else {
-            return Err(Refusal::new(
-                Reason::Invalid,
-                "an expected revision goes with one key; delete a range without it",
-            ));
+            return Err(Cause::ExpectedOfRange.into());
         };
         if let Ok(key) = Key::new(key.clone()) {
             check_expected(&key, state.keys.current(key.as_bytes()), Some(expected))?;
@@ -143,15 +139,11 @@ fn check_expected(
     if found == expected {
         return Ok(());
     }
-    let message = match (found, expected) {
-        (0, _) => format!("{key} does not exist, but was expected at revision {expected}"),
-        (_, 0) => format!("{key} exists already, at revision {found}"),
-        _ => format!("{key} is at revision {found}, not {expected}"),
-    };
-    let message = format!("{message}; nothing was written: read it again, then decide");
-    Err(Refusal::new(Reason::Conflict, message)
-        .about(key)
-        .numbers(found, expected))
+    Err(match (found, expected) {
+        (0, _) => Cause::KeyAbsent(key, expected).into(),
+        (_, 0) => Cause::KeyExists(key, found).into(),
+        _ => Cause::KeyChanged(key, found, expected).into(),
+    })
 }
 
 /// Creates the entry for a put.
@@ -164,21 +156,12 @@ fn put_entry(
     let version = current.map_or(0, |entry| entry.meta.version) + 1;
     let wrap = state.check_seal(&put, version)?;
     let key = put.key;
-    let missing = || {
-        let message = format!(
-            "{} does not exist, so there is nothing to keep; put a value",
-            key
-        );
-        Refusal::new(Reason::KeyMissing, message).about(&key)
-    };
+    let missing = Cause::NothingToKeep(&key);
     let lease = match put.lease {
         LeaseChoice::Unbound => None,
-        LeaseChoice::Keep => current.ok_or_else(missing)?.meta.lease,
+        LeaseChoice::Keep => current.ok_or(missing)?.meta.lease,
         LeaseChoice::Bound(id) => {
-            state
-                .leases
-                .check(id)
-                .map_err(|_| lease::missing(id).about(&key))?;
+            state.leases.check(id).map_err(|it| it.about(&key))?;
             if current.is_none_or(|entry| entry.meta.lease != Some(id)) {
                 work::check_lease(state, id)?;
             }
@@ -188,24 +171,16 @@ fn put_entry(
     let is_secret = current.is_some_and(|entry| entry.value.kind() == ValueKind::Sealed);
     let (value, digest) = match put.value {
         Some(value) if is_secret && !put.replaces_secret && value.kind() != ValueKind::Sealed => {
-            let message = format!(
-                "{key} is a secret, and a plain value in its place is there for all to read; nothing \
-                 was written: put it as a secret, or say that the secret is to be replaced"
-            );
-            return Err(Refusal::new(Reason::IsSecret, message).about(&key));
+            return Err(Cause::PlainOverSecret(&key).into());
         }
         Some(value) => {
             let digest = Digest::of(&value);
             (value, digest)
         }
         None => {
-            let current = current.ok_or_else(missing)?;
+            let current = current.ok_or(missing)?;
             if is_secret {
-                let message = format!(
-                    "{key} is a secret, sealed for the version that it is; nothing was written: \
-                     put the secret again"
-                );
-                return Err(Refusal::new(Reason::Invalid, message).about(&key));
+                return Err(Cause::SecretKept(&key).into());
             }
             (current.value.clone(), current.meta.digest)
         }
@@ -280,8 +255,7 @@ impl Written<'_> {
             .iter()
             .any(|range| range.contains(key.as_bytes()));
         if deleted || self.puts.contains(key) {
-            let message = format!("the transaction writes {key} more than once; write it once");
-            return Err(Refusal::new(Reason::DuplicateKey, message).about(key));
+            return Err(Cause::DuplicateKey(key).into());
         }
         Ok(())
     }
@@ -291,11 +265,7 @@ fn check_reply_size(bytes: u64) -> Result<(), Refusal> {
     if bytes <= MAX_REPLY_BYTES {
         return Ok(());
     }
-    let message =
-        format!("the answer would have more than {MAX_REPLY_BYTES} bytes; read less at once");
-    Err(Refusal::new(Reason::TooLarge, message)
-        .numbers(bytes, MAX_REPLY_BYTES)
-        .limit("answer bytes"))
+    Err(Cause::ReplyTooLarge(bytes, MAX_REPLY_BYTES).into())
 }
 
 /// A transaction during its execution.
@@ -357,20 +327,9 @@ impl Execution<'_> {
 
     /// Only checks that the revision can be read, and counts the keys.
     fn range_at(&self, range: &KeyRange, revision: Revision) -> Result<RangeResult, Refusal> {
-        let refusal = |error: ReadError| {
-            let (reason, found, message) = match error {
-                ReadError::Compacted { oldest } => (
-                    Reason::Compacted,
-                    oldest,
-                    "that revision is no longer known in whole; the oldest readable here is",
-                ),
-                ReadError::Future { newest } => (
-                    Reason::FutureRevision,
-                    newest,
-                    "that revision is not there yet; the newest is",
-                ),
-            };
-            Refusal::new(reason, format!("{message} {found}")).numbers(found, revision.get())
+        let refusal = |error: ReadError| match error {
+            ReadError::Compacted { oldest } => Cause::ReadOfCompacted(oldest, revision.get()),
+            ReadError::Future { newest } => Cause::ReadOfFuture(newest, revision.get()),
         };
         // Only the etcd API uses this operation.
         let found = self

@@ -4,7 +4,7 @@ use holdfast_proto::NodeId;
 
 use crate::{
     State,
-    reply::{Reason, Refusal},
+    reply::{Cause, Refusal},
 };
 
 /// Increases with each command, record or limit that older programs cannot handle. It may be used only from that
@@ -36,11 +36,7 @@ impl State {
             .present()
             .find(|member| !asked.contains(&member.id))
         {
-            let message = format!(
-                "{} has just joined, and its version is unknown; repeat the request",
-                other.name
-            );
-            return Err(Refusal::new(Reason::Invalid, message));
+            return Err(Cause::VersionUnknown(&other.name).into());
         }
         self.version = self.version.max(version);
         Ok(())

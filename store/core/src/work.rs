@@ -10,7 +10,7 @@ use crate::{
     entry::Entry,
     guard::Spared,
     operation::{Operation, Target, Transaction},
-    reply::{Reason, Refusal},
+    reply::{Cause, Refusal},
 };
 
 /// Refuses a command whose ranges contain too many keys.
@@ -30,11 +30,7 @@ pub(crate) fn check(state: &State, body: &Body, spared: &Spared) -> Result<(), R
         _ => Some(()),
     };
     fits.ok_or_else(|| {
-        let message = format!(
-            "one request may delete {keys} keys, or read and compare {reads}; nothing was changed: \
-             split it into smaller ranges"
-        );
-        let refusal = Refusal::new(Reason::TooLarge, message).limit(LIMIT);
+        let refusal = Refusal::from(Cause::TooMuchWork(keys, reads));
         let Body::Delete(delete) = body else {
             return refusal;
         };
@@ -48,21 +44,8 @@ pub(crate) fn check(state: &State, body: &Body, spared: &Spared) -> Result<(), R
 pub(crate) fn check_lease(state: &State, id: LeaseId) -> Result<(), Refusal> {
     let keys = state.lease(id).map_or(0, |lease| lease.keys.len());
     match state.limits.at_version(state.version).deleted_keys {
-        Some(most) if keys >= most => {
-            let message =
-                format!("lease {id} has {keys} keys, and the limit is {most}; use another lease");
-            Err(Refusal::new(Reason::TooLarge, message)
-                .numbers(keys as u64, most as u64)
-                .limit("keys of a lease"))
-        }
+        Some(most) if keys >= most => Err(Cause::LeaseFull(id, keys, most).into()),
         _ => Ok(()),
-    }
-}
-
-impl Refusal {
-    /// The number of keys in a deletion that was refused because they are too many.
-    pub fn excessive_keys(&self) -> Option<u64> {
-        (&*self.limit == LIMIT).then_some(self.found)
     }
 }
 
@@ -133,7 +116,6 @@ impl Budget<'_> {
     }
 }
 
-const LIMIT: &str = "keys of a request";
 const READS_PER_DELETION: usize = 5;
 /// Comparing so many bytes of a value counts as reading another key.
 const BYTES_PER_READ: usize = 1024;

@@ -11,11 +11,11 @@ use std::sync::Arc;
 use holdfast_proto::{Timestamp, limits, v1};
 
 use super::{
-    Access, Conditions, GrantChange, Origin, PolicyError, SIGN_IN_PREFIX, check_identity,
-    identity::revoked_key, is_local, short_name, sign_in, too_many, unknown_role,
+    Access, Conditions, GrantChange, Origin, PolicyError, SIGN_IN_PREFIX, check_identity, is_local,
+    short_name,
 };
 use crate::{
-    reply::{Reason, Refusal},
+    reply::{Cause, Refusal},
     token::TokenDigest,
 };
 
@@ -56,12 +56,10 @@ impl Access {
         now: Timestamp,
     ) -> Result<&v1::EnrolmentToken, Refusal> {
         match self.tokens.get(&digest) {
-            None => Err(bad_token(
-                "this cluster does not know the token, or it ended long ago",
-            )),
-            Some(token) if token.revoked_at_ms != 0 => Err(bad_token("the token was revoked")),
+            None => Err(Cause::EnrolmentUnknown.into()),
+            Some(token) if token.revoked_at_ms != 0 => Err(Cause::EnrolmentRevoked.into()),
             Some(token) if token.expires_at_ms <= now.as_millis() => {
-                Err(bad_token("the token has expired"))
+                Err(Cause::EnrolmentExpired.into())
             }
             Some(token) => Ok(token),
         }
@@ -84,37 +82,37 @@ impl Access {
     ) -> Result<(&v1::EnrolmentToken, Claim), Refusal> {
         let (token, name) = (self.current_token(digest, now)?, short_name(identity));
         if token.sign_in {
-            return Err(bad_token("the token is for a console, not for machines"));
+            return Err(Cause::EnrolmentForConsole.into());
         }
         if self.is_repeated(token, identity, certificate) {
             return Ok((token, Claim::Own));
         }
         if token.used >= token.uses {
-            return Err(bad_token("the token is used up"));
+            return Err(Cause::EnrolmentUsedUp.into());
         }
         let (exists, admits) = (self.exists(identity), version >= ADMISSIONS_VERSION);
         let lower = str::to_ascii_lowercase;
         if !(matches(&token.name, name)
             || admits && exists && matches(&lower(&token.name), &lower(name)))
         {
-            return Err(bad_token(&format!(
-                "the token is for {}, not for {name}",
-                token.name
-            )));
+            return Err(Cause::EnrolmentForOther(&token.name, name).into());
         }
         if self.is_revoked(identity) {
-            let message = format!("{identity} was revoked, and stays so; choose another name");
-            return Err(Refusal::new(Reason::NameTaken, message));
+            return Err(Cause::EnrolmentOfRevoked(identity).into());
         }
         if self.is_from_sign_in(identity)
             || admits && !exists && lower(name).starts_with(SIGN_IN_PREFIX)
         {
-            return Err(sign_in::reserved(identity));
+            return Err(Cause::ReservedForSignIn(identity).into());
         }
         let claim = match (admits, exists) {
-            (false, true) if token.name != name => return Err(taken(identity)),
+            (false, true) if token.name != name => {
+                return Err(Cause::IdentityExists(identity).into());
+            }
             (true, true) if !is_local(identity) => self.claim(token, identity, certificate)?,
-            (true, _) if let Some(other) = self.spelling(identity) => return Err(taken(other)),
+            (true, _) if let Some(other) = self.spelling(identity) => {
+                return Err(Cause::IdentityExists(other).into());
+            }
             _ => Claim::Own,
         };
         Ok((token, claim))
@@ -135,7 +133,7 @@ impl Access {
         let is_peer = known.certificates.iter().any(|one| one.token != 0)
             && self.roles_of(identity).iter().all(is_covered);
         Ok(match known.certificate(key) {
-            Some(listed) if listed.revoked_at_ms != 0 => return Err(revoked_key()),
+            Some(listed) if listed.revoked_at_ms != 0 => return Err(Cause::KeyRevoked.into()),
             Some(_) if is_named || is_peer => Claim::Own,
             None if token.replace && (is_named || is_peer) => Claim::Replaces,
             None if is_named && known.issued.is_some() => Claim::Shared,
@@ -157,7 +155,7 @@ impl Access {
         match claim {
             Claim::Own => {}
             Claim::Shared | Claim::Replaces => changed.hand_over(&identity, claim, at)?,
-            Claim::Waits => return Err(taken(&identity)),
+            Claim::Waits => return Err(Cause::IdentityExists(&identity).into()),
         }
         changed.certify(identity.clone(), certificate, Origin::Token(digest), at)?;
         if !self.is_repeated(&token, &identity, certificate.id) {
@@ -221,7 +219,7 @@ impl Access {
         now: Timestamp,
     ) -> Result<(), Refusal> {
         if let Some(missing) = token.roles.iter().find(|name| self.role(name).is_none()) {
-            return Err(Refusal::new(Reason::Invalid, unknown_role(missing)));
+            return Err(Cause::RoleMissing(missing).into());
         }
         if token.sign_in {
             self.check_sign_in_roles(&token.roles)?;
@@ -230,7 +228,7 @@ impl Access {
             self.remove_tokens(|token| !is_usable(token, now));
         }
         if self.tokens.len() >= limits::ENROLMENT_TOKENS {
-            return Err(too_many("usable tokens", limits::ENROLMENT_TOKENS));
+            return Err(Cause::TooManyUsableTokens(limits::ENROLMENT_TOKENS).into());
         }
         self.insert_token(digest, token);
         Ok(())
@@ -238,8 +236,7 @@ impl Access {
 
     pub(super) fn revoke_token(&mut self, id: u64, now: Timestamp) -> Result<(), Refusal> {
         if !self.tokens().any(|token| token.id == id) {
-            let message = "there is no token with this id; see `kvctl identity token list`";
-            return Err(Refusal::new(Reason::Invalid, message));
+            return Err(Cause::EnrolmentIdMissing.into());
         }
         self.revoke_matching(now, |token| token.id == id);
         Ok(())
@@ -289,20 +286,6 @@ impl Access {
 pub fn check_name_pattern(pattern: &str) -> Result<(), PolicyError> {
     let example = format!("client/{}", pattern.replace('*', "x"));
     check_identity(&example).map_err(|_| PolicyError::NamePattern)
-}
-
-pub(super) fn bad_token(why: &str) -> Refusal {
-    let message = format!("{why}; ask an administrator for a new one");
-    Refusal::new(Reason::TokenInvalid, message)
-}
-
-fn taken(identity: &str) -> Refusal {
-    let message = format!(
-        "{identity} exists already; choose another name, or ask an administrator for a token for this one \
-         (`kvctl identity token --name {}`)",
-        short_name(identity)
-    );
-    Refusal::new(Reason::NameTaken, message)
 }
 
 fn is_usable(token: &v1::EnrolmentToken, now: Timestamp) -> bool {

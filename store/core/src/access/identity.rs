@@ -7,13 +7,10 @@ use std::sync::Arc;
 
 use holdfast_proto::{Timestamp, limits, v1};
 
-use super::{
-    Access, Capabilities, Capability, FIRST_ADMIN, Rights, Role, Rule, SignIn, is_local,
-    short_name, too_many,
-};
+use super::{Access, Capabilities, Capability, FIRST_ADMIN, Rights, Role, Rule, SignIn, is_local};
 use crate::{
     limits::Limits,
-    reply::{Reason, Refusal},
+    reply::{Cause, Refusal},
     token::TokenDigest,
 };
 
@@ -205,12 +202,7 @@ impl IdentityInfo {
             (one.revoked_at_ms == 0, is_renewed, one.expires_at_ms)
         });
         let Some((least, _)) = least else {
-            let message = format!(
-                "this identity has {} revoked certificates, which is the most; make room with `kvctl identity revoke \
-                 NAME --certificate all`",
-                limits::IDENTITY_CERTIFICATES
-            );
-            return Err(Refusal::new(Reason::TooMany, message));
+            return Err(Cause::TooManyRevoked.into());
         };
         self.certificates.remove(least);
         Ok(())
@@ -249,7 +241,7 @@ impl Access {
                 identity,
                 origin: Origin::Administrator,
                 ..
-            } if self.is_from_sign_in(&identity) => Err(super::sign_in::reserved(&identity)),
+            } if self.is_from_sign_in(&identity) => Err(Cause::ReservedForSignIn(&identity).into()),
             IdentityChange::Certify {
                 identity,
                 certificate,
@@ -297,7 +289,7 @@ impl Access {
         };
         let id = certificate.id;
         if known.is_certificate_revoked(ShownCertificate { id, issued }) {
-            return Err(revoked_key());
+            return Err(Cause::KeyRevoked.into());
         }
         let earlier = known.certificate(id).map_or(0, |one| one.expires_at_ms);
         known.certificates.retain(|one| one.id != id);
@@ -341,11 +333,7 @@ impl Access {
     ) -> Result<(), Refusal> {
         let mut known = self.known_or_new(&identity, limits)?;
         if !self.exists(&identity) || id.is_some_and(|id| known.certificate(id).is_none()) {
-            let message = format!(
-                "{identity} has no such certificate; nothing was changed; see `kvctl identity certificates {}`",
-                short_name(&identity)
-            );
-            return Err(Refusal::new(Reason::Invalid, message));
+            return Err(Cause::CertificateMissing(&identity).into());
         }
         known.revoke(id, now);
         if known.is_from_sign_in() {
@@ -376,15 +364,10 @@ impl Access {
         limits: &Limits,
     ) -> Result<IdentityInfo, Refusal> {
         if self.is_revoked(identity) {
-            let message = format!("{identity} was revoked, and stays so; issue another name");
-            return Err(Refusal::new(Reason::Invalid, message));
+            return Err(Cause::IssueToRevoked(identity).into());
         }
         if is_local(identity) {
-            let message = format!(
-                "{identity} is who calls from within a node, and has no certificate; nothing was \
-                 issued; choose another name"
-            );
-            return Err(Refusal::new(Reason::Invalid, message));
+            return Err(Cause::IssueToLocal(identity).into());
         }
         self.known_or_new(identity, limits)
     }
@@ -393,12 +376,7 @@ impl Access {
         match self.identity(identity) {
             Some(known) => Ok(known.clone()),
             None if self.identities.len() < limits.identities => Ok(IdentityInfo::default()),
-            None => Err(too_many("identities", limits.identities)),
+            None => Err(Cause::TooManyIdentities(limits.identities).into()),
         }
     }
-}
-
-pub(super) fn revoked_key() -> Refusal {
-    let message = "a certificate with this key was revoked; nothing was issued, use a new key";
-    Refusal::new(Reason::NotAllowed, message)
 }

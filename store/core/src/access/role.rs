@@ -9,6 +9,7 @@ use holdfast_proto::{
 };
 
 use super::PolicyError;
+use crate::reply::{Cause, Refusal};
 
 /// A named set of rules.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,10 +78,10 @@ pub struct RoleChange {
 }
 
 impl RoleChange {
-    pub(super) fn applied_to(self, role: Role) -> Result<Role, PolicyError> {
+    pub(super) fn applied_to(self, role: Role) -> Result<Role, Refusal> {
         let mut rules = role.rules;
         if let Some(missing) = self.remove.iter().find(|rule| !rules.contains(rule)) {
-            return Err(PolicyError::NoSuchRule(missing.clone()));
+            return Err(Cause::RuleMissing(missing).into());
         }
         rules.retain(|rule| !self.remove.contains(rule));
         for rule in self.add.rules {
@@ -89,9 +90,9 @@ impl RoleChange {
             }
         }
         if rules.is_empty() {
-            return Err(PolicyError::LastRule);
+            return Err(Cause::LastRule.into());
         }
-        Role::new(&role.name, rules)
+        Role::new(&role.name, rules).map_err(|_| Cause::TooManyRules.into())
     }
 
     /// Converts to the wire format.

@@ -10,12 +10,9 @@ use std::sync::Arc;
 
 use holdfast_proto::{Timestamp, limits, v1};
 
-use super::{
-    Access, Claim, Conditions, IdentityInfo, Origin, Role, enrolment::bad_token, short_name,
-    too_many,
-};
+use super::{Access, Claim, Conditions, IdentityInfo, Origin, Role, short_name};
 use crate::{
-    reply::{Reason, Refusal},
+    reply::{Cause, Refusal},
     token::TokenDigest,
 };
 
@@ -56,9 +53,7 @@ impl Access {
             short_name(identity),
         );
         if !token.sign_in {
-            return Err(bad_token(
-                "the token was not created with `kvctl identity token --sign-in`",
-            ));
+            return Err(Cause::NoSignInToken.into());
         }
         let is_name = name
             .strip_prefix(SIGN_IN_PREFIX)
@@ -67,33 +62,18 @@ impl Access {
             || name != name.to_ascii_lowercase()
             || !(1..=limits::SUBJECT_BYTES).contains(&subject.len())
         {
-            let message = format!(
-                "a sign-in needs a name in lower case that begins with {SIGN_IN_PREFIX}, and a subject of 1 to {} bytes",
-                limits::SUBJECT_BYTES
-            );
-            return Err(Refusal::new(Reason::Invalid, message));
+            return Err(Cause::SignInMalformed.into());
         }
         if let Some(other) = roles.iter().find(|role| !token.roles.contains(role)) {
-            let message = format!(
-                "the console's token cannot grant the role {other}; create one that can with `kvctl identity token \
-                 --sign-in`"
-            );
-            return Err(Refusal::new(Reason::NotAllowed, message));
+            return Err(Cause::SignInRoleDenied(other).into());
         }
         self.check_sign_in_roles(roles)?;
-        let refuse = |why: &str| Err(Refusal::new(Reason::NameTaken, format!("{identity} {why}")));
         match self.identity(identity) {
-            Some(known) if known.revoked.is_some() => {
-                refuse("was revoked, and stays so; this account needs another name")
-            }
+            Some(known) if known.revoked.is_some() => Err(Cause::SignInOfRevoked(identity).into()),
             Some(known) if known.subject == *subject => Ok((token, Claim::Own)),
             Some(known) if known.is_from_sign_in() => Ok((token, Claim::Waits)),
-            Some(_) => {
-                refuse("exists, and was not created by a sign-in; this account needs another name")
-            }
-            None if self.exists(identity) => refuse(&format!(
-                "has roles that no sign-in gave it; an administrator takes them away with `kvctl grant remove {name} ROLE`"
-            )),
+            Some(_) => Err(Cause::SignInOfOther(identity).into()),
+            None if self.exists(identity) => Err(Cause::SignInHasRoles(identity).into()),
             None => Ok((token, Claim::Own)),
         }
     }
@@ -106,14 +86,12 @@ impl Access {
     ) -> Result<(), Refusal> {
         let identity = &sign_in.identity;
         if self.check_sign_in(&sign_in, at.now)?.1 == Claim::Waits {
-            let message =
-                format!("{identity} has just been taken by another account; sign in again");
-            return Err(Refusal::new(Reason::NameTaken, message));
+            return Err(Cause::SignInOvertaken(identity).into());
         }
         let mut changed = self.clone();
         if let Some(certificate) = certificate {
             if !self.grants.contains_key(identity) && self.grants.len() >= at.limits.grants {
-                return Err(too_many("identities with roles", at.limits.grants));
+                return Err(Cause::TooManyGrants(at.limits.grants).into());
             }
             let mut known = self.certifiable(identity, &at.limits)?;
             if known.certificate(certificate.id).is_none() {
@@ -143,12 +121,7 @@ impl Access {
         let Some(role) = roles.find(Role::allows_policy) else {
             return Ok(());
         };
-        let message = format!(
-            "the role {} allows admin:policy, with which a console could grant itself everything; use other roles for \
-             sign-ins",
-            role.name()
-        );
-        Err(Refusal::new(Reason::NotAllowed, message))
+        Err(Cause::SignInWithPolicy(role.name()).into())
     }
 
     /// Refuses `admin:policy` for a role of a sign-in token.
@@ -157,21 +130,8 @@ impl Access {
         let Some(token) = tokens.find(|token| token.sign_in && role.allows_policy()) else {
             return Ok(());
         };
-        let message = format!(
-            "the sign-in token {:016x} grants {}, so this role cannot allow admin:policy; nothing was changed; use \
-             another role",
-            token.id,
-            role.name()
-        );
-        Err(Refusal::new(Reason::Invalid, message))
+        Err(Cause::PolicyForSignIn(token.id, role.name()).into())
     }
-}
-
-pub(super) fn reserved(identity: &str) -> Refusal {
-    let message = format!(
-        "{identity} is reserved for a person who signs in at a console; choose another name"
-    );
-    Refusal::new(Reason::NameTaken, message)
 }
 
 /// Begins the names of people who sign in.

@@ -11,10 +11,10 @@ use std::sync::Arc;
 
 use holdfast_proto::{limits, v1};
 
-use super::{Access, Claim, Conditions, IdentityInfo, Origin, too_many};
+use super::{Access, Claim, Conditions, IdentityInfo, Origin};
 use crate::{
     limits::Limits,
-    reply::{Reason, Refusal},
+    reply::{Cause, Refusal},
 };
 
 impl Access {
@@ -43,15 +43,12 @@ impl Access {
             .count()
             >= limits::WAITING_FOR_NAME
         {
-            return Err(too_many(
-                "others waiting for this name",
-                limits::WAITING_FOR_NAME,
-            ));
+            return Err(Cause::TooManyRivals(limits::WAITING_FOR_NAME).into());
         }
         if others().count() < limits::WAITING_MACHINES {
             Ok(())
         } else {
-            Err(too_many("waiting machines", limits::WAITING_MACHINES))
+            Err(Cause::TooManyWaitingMachines(limits::WAITING_MACHINES).into())
         }
     }
 
@@ -83,9 +80,7 @@ impl Access {
         let (mut known, place) = self.find_waiting(&identity, key)?;
         let mut machine = known.waiting.remove(place);
         if self.is_token_revoked(machine.token) {
-            let message = "the token that it has shown was revoked; nothing was changed; let it try again with a \
-                           new token, or reject it";
-            return Err(Refusal::new(Reason::TokenInvalid, message));
+            return Err(Cause::WaitingTokenRevoked.into());
         }
         if known.is_from_sign_in() {
             known.subject = machine.subject;
@@ -139,11 +134,6 @@ impl Access {
             let place = known.waiting.iter().position(|one| one.key == key)?;
             Some((known.clone(), place))
         });
-        found.ok_or_else(|| {
-            let message = format!(
-                "no machine with this key waits for {identity}; nothing was changed; see `kvctl identity waiting`"
-            );
-            Refusal::new(Reason::Invalid, message)
-        })
+        found.ok_or_else(|| Cause::NotWaiting(identity).into())
     }
 }

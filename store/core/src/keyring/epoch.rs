@@ -10,7 +10,7 @@ use super::Keyring;
 use crate::{
     State,
     hash::{RowBuffer, RowHash},
-    reply::{Reason, Refusal},
+    reply::{Cause, Refusal},
 };
 
 /// A new epoch.
@@ -93,35 +93,17 @@ impl State {
     /// Checks a new epoch that is wrapped for the recovery shares `set`.
     pub(crate) fn check_epoch(&self, begin: &EpochBegin, set: &Bytes) -> Result<(), Refusal> {
         let newest = self.keyring.newest_number();
-        let reseal = |message: String| Refusal::new(Reason::Reseal, message);
         if begin.epoch != newest + 1 {
-            return Err(reseal(format!(
-                "epoch {} cannot follow epoch {newest}; nothing was changed: make one that does",
-                begin.epoch
-            ))
-            .numbers(newest, begin.epoch));
+            return Err(Cause::EpochOutOfOrder(begin.epoch, newest).into());
         }
         if begin.recovery_set != *set {
-            return Err(reseal(
-                "the epoch is wrapped for another recovery key than the cluster's; nothing was \
-                 changed: make it anew"
-                    .to_owned(),
-            ));
+            return Err(Cause::EpochForOtherRecovery.into());
         }
         if begin.sealed_previous.is_empty() != (newest == 0) {
-            return Err(Refusal::new(
-                Reason::Invalid,
-                "each epoch but the first brings the key of the one before; nothing was changed",
-            ));
+            return Err(Cause::EpochLacksPrevious.into());
         }
         if self.keyring.epochs.len() >= limits::EPOCHS {
-            let message = format!(
-                "the keyring has {} epochs, the most there can be; nothing was changed",
-                limits::EPOCHS
-            );
-            return Err(Refusal::new(Reason::TooMany, message)
-                .numbers(newest, limits::EPOCHS as u64)
-                .limit("epochs"));
+            return Err(Cause::TooManyEpochs(newest).into());
         }
         let mut holders = self.key_holders();
         let fits = begin.wraps.iter().all(|(member, wrap)| {
@@ -129,11 +111,7 @@ impl State {
             holder.is_some_and(|(id, key)| id == *member && key.public_key == wrap.public_key)
         });
         if !fits || holders.next().is_some() {
-            return Err(reseal(
-                "the members that hold keys are others than those that the epoch is wrapped for; \
-                 nothing was changed: make it anew for those that are there now"
-                    .to_owned(),
-            ));
+            return Err(Cause::EpochForOtherMembers.into());
         }
         Ok(())
     }
@@ -141,23 +119,13 @@ impl State {
     pub(crate) fn check_epoch_wrap(&self, wanted: &EpochWrap) -> Result<(), Refusal> {
         let newest = self.keyring.newest_number();
         if wanted.epoch != newest {
-            let message = format!(
-                "epoch {} is not the newest, {newest}; nothing was changed",
-                wanted.epoch
-            );
-            return Err(Refusal::new(Reason::Reseal, message).numbers(newest, wanted.epoch));
+            return Err(Cause::WrapOfOldEpoch(wanted.epoch, newest).into());
         }
         let mut holders = self.key_holders();
         let holder = holders.find(|(id, _)| *id == wanted.member);
         match holder {
             Some((_, key)) if key.public_key == wanted.wrap.public_key => Ok(()),
-            _ => Err(Refusal::new(
-                Reason::Reseal,
-                format!(
-                    "member {} holds no keys, or has another node key by now; nothing was changed",
-                    wanted.member
-                ),
-            )),
+            _ => Err(Cause::WrapForOtherKey(wanted.member).into()),
         }
     }
 }

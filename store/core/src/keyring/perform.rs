@@ -9,7 +9,7 @@ use crate::{
     apply::Effects,
     command::Body,
     commit::{Staged, Stamp, commit},
-    reply::{DeleteResult, Reason, Refusal, ReplyBody},
+    reply::{Cause, DeleteResult, Refusal, ReplyBody},
 };
 
 /// Executes a keyring command, or refuses it without any change.
@@ -25,11 +25,7 @@ pub(crate) fn perform(
         Body::RecoveryVerified(set) => state.keyring.verify(&set, stamp.at)?,
         Body::EpochBegin(begin) => {
             let Some(set) = state.recovery().map(|recovery| recovery.set.clone()) else {
-                return Err(Refusal::new(
-                    Reason::NoKeyring,
-                    "there is no keyring yet; it begins with its recovery shares: \
-                     `kvctl keyring init-recovery`",
-                ));
+                return Err(Cause::NoKeyringForEpoch.into());
             };
             state.check_epoch(&begin, &set)?;
             let author = stamp.author.clone();
@@ -46,10 +42,7 @@ pub(crate) fn perform(
             return destroy(state, stamp, &key, revision, effects);
         }
         _ => {
-            return Err(Refusal::new(
-                Reason::Invalid,
-                "this command is not known here; update this node",
-            ));
+            return Err(Cause::UnknownCommand.into());
         }
     }
     Ok(ReplyBody::Done)
@@ -57,8 +50,7 @@ pub(crate) fn perform(
 
 fn set_node_key(state: &mut State, member: NodeId, key: NodeKey) -> Result<(), Refusal> {
     if !state.members.find(member)?.role.holds_keys() {
-        let message = format!("member {member} is a witness, which never holds a key");
-        return Err(Refusal::new(Reason::NotAllowed, message));
+        return Err(Cause::KeyForWitness(member).into());
     }
     state.keyring.set_node_key(member, key);
     Ok(())
@@ -98,14 +90,10 @@ fn destroy(
     let is_current = revision == sealed && state.cluster_version() >= 2;
     let deletes_key = sealed.is_some() && (revision.is_none() || is_current);
     if deleted == 0 && !deletes_key {
-        let message = match revision {
-            Some(revision) => format!(
-                "{key} has no secret of revision {revision} that could be opened; nothing was \
-                 destroyed"
-            ),
-            None => format!("{key} has no secret that could be opened; nothing was destroyed"),
-        };
-        return Err(Refusal::new(Reason::KeyMissing, message).about(key));
+        return Err(match revision {
+            Some(revision) => Cause::NoSecretAt(key, revision).into(),
+            None => Cause::NoSecret(key).into(),
+        });
     }
     if deletes_key {
         let staged = Staged {

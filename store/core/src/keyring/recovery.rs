@@ -8,7 +8,7 @@ use holdfast_proto::{Timestamp, v1};
 use super::{EpochBegin, Keyring};
 use crate::{
     hash::{RowBuffer, RowHash},
-    reply::{Reason, Refusal},
+    reply::{Cause, Refusal},
 };
 
 /// The public recovery key and the state of its shares.
@@ -65,35 +65,22 @@ impl Recovery {
 impl Keyring {
     /// Checks that the new set may replace the current one.
     pub(crate) fn check_replaces(&self, wanted: &RecoverySet) -> Result<(), Refusal> {
-        let conflict = |message: &str| Err(Refusal::new(Reason::Conflict, message));
         match (&self.recovery, &wanted.replaces) {
             (None, None) => Ok(()),
             (Some(there), Some(replaces)) if there.set == *replaces => Ok(()),
-            (Some(_), None) => conflict(
-                "there is a recovery key already; nothing was changed. To replace it, and make its \
-                 shares worthless, name its set (see `kvctl keyring status`)",
-            ),
-            (Some(_), Some(_)) => conflict(
-                "the recovery key is of another set than the one to be replaced; nothing was \
-                 changed: look at `kvctl keyring status`",
-            ),
-            (None, Some(_)) => conflict("there is no recovery key to replace; nothing was changed"),
+            (Some(_), None) => Err(Cause::RecoveryExists.into()),
+            (Some(_), Some(_)) => Err(Cause::RecoveryOfOtherSet.into()),
+            (None, Some(_)) => Err(Cause::NoRecoveryToReplace.into()),
         }
     }
 
     /// Records that the shares of a set were verified.
     pub(crate) fn verify(&mut self, set: &Bytes, now: Timestamp) -> Result<(), Refusal> {
         let Some(recovery) = &self.recovery else {
-            return Err(Refusal::new(
-                Reason::NoKeyring,
-                "there is no recovery key yet; make one with `kvctl keyring init-recovery`",
-            ));
+            return Err(Cause::NoRecoveryToVerify.into());
         };
         if recovery.set != *set {
-            return Err(Refusal::new(
-                Reason::Conflict,
-                "these shares are not of the recovery key that the cluster has now",
-            ));
+            return Err(Cause::SharesOfOtherRecovery.into());
         }
         let recovery = Recovery {
             verified_at: Some(now),

@@ -9,7 +9,7 @@ use crate::{
     entry::{VersionId, VersionRef},
     hash::{Digest, RowBuffer, RowHash},
     operation::PutOperation,
-    reply::{Reason, Refusal},
+    reply::{Cause, Refusal},
 };
 
 /// Describes what a sealed value was encrypted for.
@@ -99,10 +99,8 @@ impl State {
     ) -> Result<Option<Wrap>, Refusal> {
         let seal = match (&put.value, &put.seal) {
             (Some(Value::Sealed(_)), Some(seal)) => seal,
-            (Some(Value::Sealed(_)), None) => {
-                return Err(invalid(&put.key, "a sealed value comes with its seal"));
-            }
-            (_, Some(_)) => return Err(invalid(&put.key, "only a sealed value has a seal")),
+            (Some(Value::Sealed(_)), None) => return Err(Cause::SealMissing(&put.key).into()),
+            (_, Some(_)) => return Err(Cause::SealOfPlainValue(&put.key).into()),
             (_, None) => return Ok(None),
         };
         let newest = self.keyring.check_accepts_secrets()?;
@@ -112,14 +110,7 @@ impl State {
                 wrap: seal.wrap.clone(),
             }));
         }
-        let message = format!(
-            "{} was sealed as version {} under epoch {}, but becomes version {version} under epoch \
-             {newest}; nothing was written: seal it again",
-            put.key, seal.version, seal.epoch
-        );
-        Err(Refusal::new(Reason::Reseal, message)
-            .about(&put.key)
-            .numbers(version, seal.version))
+        Err(Cause::SealOutdated(&put.key, seal.version, seal.epoch, version, newest).into())
     }
 
     /// Deletes the data keys of one version or of all versions. Returns how many existed.
@@ -151,9 +142,7 @@ impl State {
     ) -> Result<u64, Refusal> {
         let newest = self.keyring.newest_number();
         if epoch != newest {
-            let message =
-                format!("epoch {epoch} is not the newest, {newest}; nothing was rewrapped");
-            return Err(Refusal::new(Reason::Reseal, message).numbers(newest, epoch));
+            return Err(Cause::RewrapForOldEpoch(epoch, newest).into());
         }
         let mut done = 0;
         for (id, wrap) in wraps {
@@ -196,10 +185,6 @@ impl Keyring {
 /// Size of a wrapped data key, as counted for the state limit, in bytes.
 pub(crate) fn wrap_bytes(key: &Key, wrap: &Wrap) -> u64 {
     (key.as_bytes().len() + wrap.wrap.len()) as u64 + WRAP_OVERHEAD
-}
-
-fn invalid(key: &Key, message: &'static str) -> Refusal {
-    Refusal::new(Reason::Invalid, message).about(key)
 }
 
 fn row_hash(id: &VersionId, wrap: &Wrap) -> RowHash {

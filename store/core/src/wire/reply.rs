@@ -140,6 +140,7 @@ impl TryFrom<wire::Refusal> for Refusal {
             found: refusal.found,
             expected: refusal.expected,
             limit: refusal.limit.into(),
+            wording: Default::default(),
         })
     }
 }
