@@ -52,6 +52,9 @@ pub struct Rollout {
     /// The comment for the history.
     #[serde(default)]
     pub note: String,
+    /// Whether it writes its values even if a schema refuses them. `None`: a program of 0.2.2 or earlier wrote the record.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ignores_schemas: Option<bool>,
 }
 
 /// The state of a rollout.

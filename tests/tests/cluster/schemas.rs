@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use holdfast_client::{
-    Client, Config, HistoryOptions, Key, Operation, Reason, Revision, Secret, Transaction,
+    Client, Config, HistoryOptions, Key, Operation, Reason, Revision, Secret, Transaction, Value,
     WriteError,
+    config::{NewRollout, RolloutState},
 };
 use holdfast_tests::harness::{
     Cluster, ClusterOptions,
@@ -260,4 +261,44 @@ async fn etcd_clients_are_refused_with_the_reason() {
     etcd.put("billing/timeout_seconds", "50", None)
         .await
         .unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_force_lets_a_rollout_ignore_a_schema_whatever_its_note_says() {
+    let cluster = Cluster::of(1).await.unwrap();
+    let client = cluster.client().await.unwrap();
+    let timeout = Key::try_from("billing/timeout_seconds").unwrap();
+    let rollout = NewRollout {
+        prefix: "billing/".to_owned(),
+        values: vec![(timeout.clone(), Value::Integer(900))],
+        steps: vec!["100%".parse().unwrap()],
+        wait: Duration::ZERO,
+        note: "never forced, against the schema of anyone".to_owned(),
+    };
+    let end = || {
+        wait::until("the end", Duration::from_secs(30), || async {
+            let rollout = client.rollouts().list("").await.ok()?.pop()?;
+            Some(rollout.state).filter(|it| !it.is_active())
+        })
+    };
+    // This service accepts 900. Its schema, which does not, arrives during the rollout.
+    let _service = service(&client, "1.4.2").await;
+    let key = "schemas/billing/web/1.4.2";
+    let strict = client.get(key).await.unwrap().unwrap().value().clone();
+    let any = r#"{"prefix":"billing/","service":"web","version":"1.4.2","schema":{}}"#;
+    client.put(key, Value::Json(any.to_owned())).await.unwrap();
+    let slow = NewRollout {
+        wait: Duration::from_secs(2),
+        ..rollout.clone()
+    };
+    client.rollouts().start(slow).await.unwrap();
+    client.rollouts().pause("billing/").await.unwrap();
+    client.ignoring_schemas().put(key, strict).await.unwrap();
+    client.rollouts().resume("billing/").await.unwrap();
+    assert_eq!(end().await.unwrap(), RolloutState::Reverted);
+
+    let forced = client.ignoring_schemas();
+    forced.rollouts().start(rollout).await.unwrap();
+    assert_eq!(end().await.unwrap(), RolloutState::Finished);
+    assert_eq!(client.get_as::<u16>(timeout).await.unwrap(), Some(900));
 }

@@ -146,6 +146,7 @@ impl RolloutsClient {
                 .map(|(key, _)| (key.clone(), secret::placeholder())),
         );
         let mut rollout = Rollout::new(new.prefix, new.steps, new.wait, new.note);
+        rollout.ignores_schemas = Some(self.client.ignores_schemas);
         self.check_members().await?;
         let mut records = self
             .records(&rollout.prefix)

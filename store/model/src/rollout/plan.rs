@@ -38,6 +38,7 @@ impl Rollout {
             working_since_ms: 0,
             keys: Default::default(),
             note,
+            ignores_schemas: Some(false),
         }
     }
 

@@ -79,7 +79,9 @@ impl Rollout {
                 it.note.clone(),
             )
         };
-        require(plan(self) == plan(before), || {
+        // Earlier releases drop that field.
+        let is_forced_alike = [None, before.ignores_schemas].contains(&self.ignores_schemas);
+        require(plan(self) == plan(before) && is_forced_alike, || {
             "the keys and steps of an active rollout cannot change; wait for it or revert it first"
                 .to_owned()
         })?;

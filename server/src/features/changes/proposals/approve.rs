@@ -118,7 +118,15 @@ async fn check_and_apply(
         decided = decided.when(Condition::modified_at(&secret, read_at));
     }
     let transaction = match request.rollout {
-        Some(plan) => start_rollout(&state, &change, plan, &note, decided).map_err(invalid)?,
+        Some(plan) => start_rollout(
+            &state,
+            &change,
+            plan,
+            &note,
+            request.ignore_schemas,
+            decided,
+        )
+        .map_err(invalid)?,
         None => change.apply(decided).map_err(invalid)?,
     };
     let transaction = transaction.with_secrets(|target| {
@@ -166,6 +174,7 @@ fn start_rollout(
     change: &ProposedChange,
     plan: v1::ApprovedRollout,
     note: &str,
+    ignores_schemas: bool,
     decided: Transaction,
 ) -> Result<Transaction, Violation> {
     let steps = plan.steps.iter().map(|step| step.parse());
@@ -194,6 +203,7 @@ fn start_rollout(
         Duration::from_millis(plan.wait_ms),
         note.to_owned(),
     );
+    rollout.ignores_schemas = Some(ignores_schemas);
     let previous = previous.map_or(0, |entry| entry.meta.revision.get());
     rollout.start(decided, values.collect::<Result<_, Violation>>()?, previous)
 }

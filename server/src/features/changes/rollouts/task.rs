@@ -110,11 +110,11 @@ async fn advance(
         }
         Decision::AskForReports => (rollout.ask_for_reports(read_at, now_ms), String::new()),
         Decision::Finish => match finish(context, state, rollout, record).await {
-            // A schema or another key has changed since the start. The advice after the first problem is for clients.
+            // A schema or another key has changed since the start.
             Err(status)
                 if Reason::Schema.is_of(&status) || status.code() == Code::InvalidArgument =>
             {
-                revert(status.message().split("; ").next().unwrap_or_default())
+                revert(status.message())
             }
             finished => return finished,
         },
@@ -144,7 +144,9 @@ async fn finish(
         .find_map(|key| state.get(key.as_bytes()))
     {
         change.actor = Actor::Node(staged.meta.author.to_string());
-        change.ignores_schemas = staged.meta.note.contains(FORCED);
+        // Earlier releases say that only in the note.
+        let is_noted = || staged.meta.note.contains(FORCED);
+        change.ignores_schemas = rollout.ignores_schemas.unwrap_or_else(is_noted);
     }
     if write(context, change).await? {
         tracing::info!(prefix = rollout.prefix, "a rollout is complete");
