@@ -36,6 +36,8 @@ pub mod limits;
 pub mod member;
 #[doc(hidden)]
 pub mod name;
+#[cfg(feature = "grpc")]
+pub mod reason;
 pub mod request;
 #[doc(hidden)]
 pub mod revert;

@@ -93,7 +93,7 @@ pub enum WriteError {
         found: Option<Revision>,
     },
     /// Not applied: the server rejected the write.
-    #[error("{message}{} ({reason})", unless_stated(message))]
+    #[error("{message} (not applied: {reason})")]
     Refused {
         /// The machine-readable reason.
         reason: Reason,
@@ -139,7 +139,7 @@ pub enum WriteError {
         message: String,
     },
     /// Not applied: the request is invalid.
-    #[error("{message}{}", unless_stated(message))]
+    #[error("{message} (not applied)")]
     Invalid {
         /// What is wrong.
         message: String,
@@ -150,12 +150,6 @@ impl WriteError {
     /// Whether the write may have been applied.
     pub fn may_have_happened(&self) -> bool {
         matches!(self, Self::Unknown { .. })
-    }
-
-    /// A write that may have been applied, whatever its last attempt says about itself.
-    pub(crate) fn unknown(waited: Duration, last: &str) -> Self {
-        let last = without_outcome(last);
-        Self::Unknown { waited, last }
     }
 
     /// A write that began with a read, which failed.
@@ -296,7 +290,7 @@ impl From<Failure> for ReadError {
 impl From<Failure> for WriteError {
     fn from(failure: Failure) -> Self {
         match failure {
-            Failure::Unknown { waited, last } => Self::unknown(waited, &last),
+            Failure::Unknown { waited, last } => Self::Unknown { waited, last },
             Failure::Unreachable { waited, last } => Self::Unreachable { waited, last },
             Failure::Untrusted { message } => Self::Unauthorized { message },
             Failure::Refused(status) => {
@@ -349,21 +343,6 @@ fn message_of(status: &Status) -> String {
     }
 }
 
-/// That a refused write had no effect, which many messages of the server say themselves.
-fn unless_stated(message: &str) -> &'static str {
-    if message.contains("nothing was ") {
-        ""
-    } else {
-        "; nothing was written"
-    }
-}
-
-/// The cause in a server's message, without its claim that the attempt had no effect. An earlier attempt may have had one.
-pub(crate) fn without_outcome(message: &str) -> String {
-    let cause = message.split("nothing was ").next().unwrap_or_default();
-    cause.trim_end_matches([';', ',', ':', ' ']).to_owned()
-}
-
 /// The words ` within 5.0s`, or none if the client has not waited.
 pub(crate) fn within(waited: Duration) -> String {
     if waited < Duration::from_millis(1) {
@@ -383,25 +362,6 @@ fn at(found: &Option<Revision>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn an_unknown_outcome_never_says_that_nothing_was_written() {
-        for last in [
-            "n1: no leader was found; nothing was written",
-            "n1: no leader was found; nothing was changed, retry in a moment",
-        ] {
-            let failure = Failure::Unknown {
-                waited: Duration::ZERO,
-                last: last.to_owned(),
-            };
-            let message = WriteError::from(failure).to_string();
-            assert!(
-                message.contains("(last: n1: no leader was found)"),
-                "{message}"
-            );
-            assert!(!message.contains("nothing was"), "{message}");
-        }
-    }
 
     #[test]
     fn a_conflict_reports_the_current_revision() {
@@ -442,12 +402,7 @@ mod tests {
         let error = WriteError::from(Failure::Refused(status));
         assert_eq!(
             error.to_string(),
-            "lease 00000000000000ff is gone; nothing was written (lease_missing)"
+            "lease 00000000000000ff is gone (not applied: lease_missing)"
         );
-        let message = "there is no role a; nothing was changed".to_owned();
-        let error = WriteError::Invalid {
-            message: message.clone(),
-        };
-        assert_eq!(error.to_string(), message);
     }
 }

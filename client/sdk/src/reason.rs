@@ -2,17 +2,19 @@
 
 use std::{error::Error as _, fmt};
 
-use holdfast_proto::Revision;
+pub(crate) use holdfast_proto::reason::{REASON, Reason as Sent};
+use holdfast_proto::{
+    Revision,
+    reason::{EXPECTED, FOUND, REVERTED},
+};
 use tonic::{Code, Status, metadata::MetadataValue};
 
-/// The metadata key of the reason.
-pub(crate) const REASON: &str = "holdfast-reason";
-const FOUND: &str = "holdfast-found";
-const EXPECTED: &str = "holdfast-expected";
 const LEADER: &str = "holdfast-leader";
 
+/// Names those reasons of the servers that callers can act on. Released programs match the others as [`Reason::Other`], so
+/// they must stay there.
 macro_rules! reasons {
-    ($($(#[$doc:meta])* $name:ident = $word:literal,)*) => {
+    ($($(#[$doc:meta])* $name:ident = $word:expr,)*) => {
         /// Why a server rejected a request (`holdfast-reason` in the trailers).
         #[derive(Clone, Debug, PartialEq, Eq, Hash)]
         #[non_exhaustive]
@@ -35,7 +37,7 @@ macro_rules! reasons {
         impl From<&str> for Reason {
             fn from(word: &str) -> Self {
                 match word {
-                    $($word => Self::$name,)*
+                    $(_ if word == $word => Self::$name,)*
                     other => Self::Other(other.to_owned()),
                 }
             }
@@ -45,77 +47,77 @@ macro_rules! reasons {
 
 reasons! {
     /// The key is not at the expected revision.
-    Conflict = "conflict",
+    Conflict = Sent::Conflict.as_str(),
     /// A limit was exceeded: key, value, note, operations or request size.
-    TooLarge = "too_large",
+    TooLarge = Sent::TooLarge.as_str(),
     /// The store or its disk is full. Deletes still work.
-    StateFull = "state_full",
+    StateFull = Sent::StateFull.as_str(),
     /// The request is invalid.
-    Invalid = "invalid",
+    Invalid = Sent::Invalid.as_str(),
     /// A transaction writes the same key twice.
-    DuplicateKey = "duplicate_key",
+    DuplicateKey = Sent::DuplicateKey.as_str(),
     /// The key does not exist.
-    KeyMissing = "key_missing",
+    KeyMissing = Sent::KeyMissing.as_str(),
     /// The requested revision was compacted.
-    Compacted = "compacted",
+    Compacted = Sent::Compacted.as_str(),
     /// The requested revision does not exist yet.
-    Future = "future",
+    Future = Sent::FutureRevision.as_str(),
     /// The cluster no longer has the history that a watch has seen; see [`crate::FleetClient::accept_revert`].
-    Reverted = "reverted",
+    Reverted = REVERTED,
     /// The lease does not exist. It may have expired.
-    LeaseMissing = "lease_missing",
+    LeaseMissing = Sent::LeaseMissing.as_str(),
     /// A lease with this id already exists.
-    LeaseExists = "lease_exists",
+    LeaseExists = Sent::LeaseExists.as_str(),
     /// The join token is unknown, used, expired or for another node.
-    TokenInvalid = "token_invalid",
+    TokenInvalid = Sent::TokenInvalid.as_str(),
     /// A member with this name already exists.
-    NameTaken = "name_taken",
+    NameTaken = Sent::NameTaken.as_str(),
     /// The member does not exist.
-    MemberMissing = "member_missing",
+    MemberMissing = Sent::MemberMissing.as_str(),
     /// The store has dropped the session of a repeated request.
-    RequestForgotten = "request_forgotten",
+    RequestForgotten = Sent::RequestForgotten.as_str(),
     /// A limit on the number of items was reached.
-    TooMany = "too_many",
+    TooMany = Sent::TooMany.as_str(),
     /// The server belongs to another cluster.
-    WrongCluster = "wrong_cluster",
+    WrongCluster = Sent::WrongCluster.as_str(),
     /// The key holds a secret and the value is not one; see [`crate::PutOptions::replace_secret`].
-    IsSecret = "is_secret",
+    IsSecret = Sent::IsSecret.as_str(),
     /// There is no keyring yet, or its recovery shares were not verified, so secrets cannot be
     /// written.
-    NoKeyring = "no_keyring",
+    NoKeyring = Sent::NoKeyring.as_str(),
     /// The server cannot decrypt the keyring, or not yet. Another one may.
-    KeyringClosed = "keyring_closed",
+    KeyringClosed = Sent::KeyringClosed.as_str(),
     /// The version of the secret was destroyed and cannot be revealed.
-    Destroyed = "destroyed",
+    Destroyed = Sent::Destroyed.as_str(),
     /// The stored secret cannot be decrypted.
-    SecretDamaged = "secret_damaged",
+    SecretDamaged = Sent::SecretDamaged.as_str(),
     /// The access policy requires a reason for revealing this secret.
-    ReasonRequired = "reason_required",
+    ReasonRequired = Sent::ReasonRequired.as_str(),
     /// A service that is in use does not accept a value; see [`crate::Client::ignoring_schemas`].
-    Schema = "schema",
+    Schema = Sent::Schema.as_str(),
     /// The access policy denies the request.
-    NotAllowed = "not_allowed",
+    NotAllowed = Sent::NotAllowed.as_str(),
     /// The change would leave no administrator. Nothing was changed.
-    LastAdmin = "last_admin",
+    LastAdmin = Sent::LastAdmin.as_str(),
     /// The node could not write its audit log, so the request was not executed.
-    NotRecorded = "not_recorded",
+    NotRecorded = Sent::NotRecorded.as_str(),
     /// The server is a witness, which serves no clients. Nothing was changed.
-    Witness = "witness",
+    Witness = Sent::Witness.as_str(),
     /// Only the leader can do this. Nothing was changed.
-    NotLeader = "not_leader",
+    NotLeader = Sent::NotLeader.as_str(),
     /// Not possible in the cluster's current state.
-    NotPossible = "not_possible",
+    NotPossible = Sent::NotPossible.as_str(),
     /// The change may or may not have been applied. Repeat the request with the same id to find
     /// out.
-    UnknownOutcome = "unknown_outcome",
+    UnknownOutcome = Sent::UnknownOutcome.as_str(),
     /// No majority of the members is reachable. Nothing was changed.
-    NoQuorum = "no_quorum",
+    NoQuorum = Sent::NoQuorum.as_str(),
     /// The deadline passed while the server was waiting on purpose.
-    Deadline = "deadline",
+    Deadline = Sent::Deadline.as_str(),
     /// The node is rebuilding its version history.
-    PastRebuilding = "past_rebuilding",
+    PastRebuilding = Sent::PastRebuilding.as_str(),
     /// The node's version history is damaged.
-    PastDamaged = "past_damaged",
+    PastDamaged = Sent::PastDamaged.as_str(),
 }
 
 impl Reason {
@@ -149,12 +151,15 @@ pub(crate) enum FailureClass {
 
 /// Classifies a failed attempt.
 pub(crate) fn classify(status: &Status) -> FailureClass {
-    match text(status, REASON) {
-        Some("unknown_outcome") => return FailureClass::RetryUnknown,
-        Some("no_quorum" | "not_leader" | "deadline") => return FailureClass::RetryNotApplied,
-        Some(_) if status.code() == Code::Unavailable => return FailureClass::RetryNotApplied,
-        Some(_) => return FailureClass::Final,
-        None => {}
+    if status.metadata().contains_key(REASON) {
+        return match Reason::of(status) {
+            Reason::UnknownOutcome => FailureClass::RetryUnknown,
+            Reason::NoQuorum | Reason::NotLeader | Reason::Deadline => {
+                FailureClass::RetryNotApplied
+            }
+            _ if status.code() == Code::Unavailable => FailureClass::RetryNotApplied,
+            _ => FailureClass::Final,
+        };
     }
     if let Some(failed) = connection_failure(status) {
         return failed;
@@ -175,7 +180,7 @@ pub(crate) fn classify(status: &Status) -> FailureClass {
 /// For requests that a server records first and then waits for: they continue after the deadline.
 pub(crate) fn deadline_as_unknown(mut status: Status) -> Status {
     if Reason::of(&status) == Reason::Deadline {
-        let unknown = MetadataValue::from_static("unknown_outcome");
+        let unknown = MetadataValue::from_static(Sent::UnknownOutcome.as_str());
         status.metadata_mut().insert(REASON, unknown);
     }
     status
@@ -240,8 +245,8 @@ fn tls_failure(error: &(dyn std::error::Error + 'static)) -> bool {
 /// Whether the node itself works, and only the cluster could not serve the request.
 pub(crate) fn node_is_healthy(status: &Status) -> bool {
     matches!(
-        text(status, REASON),
-        Some("no_quorum" | "not_leader" | "deadline" | "unknown_outcome")
+        Reason::of(status),
+        Reason::NoQuorum | Reason::NotLeader | Reason::Deadline | Reason::UnknownOutcome
     )
 }
 
@@ -330,6 +335,15 @@ mod tests {
     fn reasons_survive_conversion_to_text() {
         for word in ["conflict", "lease_missing", "no_quorum", "brand_new"] {
             assert_eq!(Reason::from(word).as_str(), word);
+        }
+    }
+
+    #[test]
+    fn reasons_that_released_programs_match_as_words_stay_words() {
+        let words = "too_many_sessions stale_term clock_off unauthenticated removed shutting_down stopped fenced \
+            no_authority reseal internal";
+        for word in words.split(' ') {
+            assert_eq!(Reason::from(word), Reason::Other(word.to_owned()));
         }
     }
 }

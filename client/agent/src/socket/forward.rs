@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdfast_client::forward::{Forwarding, NotForwarded, refusal};
-use holdfast_proto::{Key, KeyRange, v1};
+use holdfast_client::forward::{Forwarding, NotForwarded};
+use holdfast_proto::{Key, KeyRange, reason::Reason, v1};
 use http::uri::PathAndQuery;
 use prost::Message as _;
 use tonic::{
@@ -52,7 +52,7 @@ pub(super) async fn range(
     timeout: Duration,
 ) -> Result<Response<Bytes>, Status> {
     let request = v1::RangeRequest::decode(message.clone())
-        .map_err(|_| refusal(Code::InvalidArgument, "invalid", "the request is malformed"))?;
+        .map_err(|_| Reason::Invalid.status("the request is malformed"))?;
     let is_local = request.consistency() == v1::Consistency::Local;
     let range = KeyRange::from(request.range.clone().unwrap_or_default());
     if is_local {
@@ -246,7 +246,7 @@ async fn check_reason_is_optional(
 
 pub(super) fn reason_required() -> Status {
     let why = "this secret needs a reason, because a rule that allows the agent of this node to open secrets requires one";
-    refusal(Code::FailedPrecondition, "reason_required", why)
+    Reason::ReasonRequired.status(why)
 }
 
 /// Sends a read to a server. If local consistency suffices, it fails fast, so that a mirror can be used instead.
@@ -312,10 +312,7 @@ pub(super) fn failed(
 ) -> Status {
     match error {
         NotForwarded::Refused(status) => server_error(&status),
-        NotForwarded::Unknown(last) if is_write => refusal(
-            Code::Aborted,
-            "unknown_outcome",
-            format!(
+        NotForwarded::Unknown(last) if is_write => Reason::UnknownOutcome.status(format!(
                 "the agent of this node received no response (last error: {last}); the write may or may not have \
                  been applied, repeat the same request to find out"
             ),
@@ -326,7 +323,7 @@ pub(super) fn failed(
                 "the agent of this node received no response{last}: {}; nothing was changed{alternative}",
                 shared.reachability.outage()
             );
-            refusal(Code::Unavailable, "no_quorum", message)
+            Reason::NoQuorum.status(message)
         }
         NotForwarded::Untrusted(message) => Status::unauthenticated(format!(
             "the certificate check between the agent of this node and the servers failed: {message}"

@@ -9,7 +9,7 @@ use std::{
 use bytes::Bytes;
 use holdfast_client::{Capability, Client, MirrorView, ReadError, Secret, secret::SecretType};
 use holdfast_model::layer::Selector;
-use holdfast_proto::{KeyRange, folder_versions::FolderVersions, v1};
+use holdfast_proto::{KeyRange, folder_versions::FolderVersions, reason::Reason, v1};
 use http::uri::PathAndQuery;
 use prost::Message;
 use tokio::{
@@ -176,12 +176,7 @@ impl Gateway {
             forward::reveal_for(&self.shared, &path, request, caller, is_stale, TIMEOUT)
         };
         let mut response = send(true).await;
-        let is_large = |status: &Status| {
-            status
-                .metadata()
-                .get("holdfast-reason")
-                .is_some_and(|reason| reason == "too_large")
-        };
+        let is_large = |status: &Status| Reason::TooLarge.is_of(status);
         if response.as_ref().is_err_and(is_large) {
             let _turn = self.large_reveal.lock().await;
             // Otherwise each waiting call would add its own timeout.

@@ -5,13 +5,10 @@
 //! 2. The caller was authorized before.
 
 use bytes::Bytes;
-use holdfast_client::{
-    Entry, Mirror, MirrorView,
-    forward::{refusal, to_wire},
-};
-use holdfast_proto::{KeyRange, v1};
+use holdfast_client::{Entry, Mirror, MirrorView, forward::to_wire};
+use holdfast_proto::{KeyRange, reason::Reason, v1};
 use prost::Message as _;
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::{
     Shared,
@@ -144,7 +141,7 @@ fn unavailable(shared: &Shared, what: &str) -> Status {
         shared.reachability.outage(),
         show_last_error(&shared.reachability.last_error())
     );
-    refusal(Code::Unavailable, "no_quorum", message)
+    Reason::NoQuorum.status(message)
 }
 
 /// Encodes entries in parts that fit into a message each.

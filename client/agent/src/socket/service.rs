@@ -10,14 +10,15 @@ use std::{
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
-use holdfast_client::forward::{BytesCodec, Forwarding, NotForwarded, refusal};
+use holdfast_client::forward::{BytesCodec, Forwarding, NotForwarded};
 use holdfast_proto::{
     limits,
+    reason::Reason,
     v1::{self, watch_request::Request as Asked},
 };
 use http::uri::PathAndQuery;
 use prost::Message as _;
-use tonic::{Code, Request, Response, Status, Streaming, body::Body, server::Grpc};
+use tonic::{Request, Response, Status, Streaming, body::Body, server::Grpc};
 use tower::{Service, service_fn};
 
 use super::{
@@ -126,13 +127,10 @@ impl Call {
         request: Request<Streaming<Bytes>>,
     ) -> Result<Response<Responses>, Status> {
         let mut requests = request.into_inner();
-        let first = requests.message().await?.ok_or_else(|| {
-            refusal(
-                Code::InvalidArgument,
-                "invalid",
-                "the stream contains no request",
-            )
-        })?;
+        let first = requests
+            .message()
+            .await?
+            .ok_or_else(|| Reason::Invalid.status("the stream contains no request"))?;
         self.authorize(&first)?;
         if self.method.route == Route::Watch {
             let Ok(v1::WatchRequest {
@@ -140,7 +138,7 @@ impl Call {
             }) = v1::WatchRequest::decode(first)
             else {
                 let why = "the first message of a watch must create it";
-                return Err(refusal(Code::InvalidArgument, "invalid", why));
+                return Err(Reason::Invalid.status(why));
             };
             let responses = watch::start(self.shared, create, requests);
             return Ok(Response::new(Box::pin(responses)));

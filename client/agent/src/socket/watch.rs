@@ -8,10 +8,11 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use holdfast_client::{
     EventKind, Reason, Revision, Watch, WatchError, WatchEvent, WatchItem, WatchOptions,
-    forward::{refusal, to_wire},
+    forward::to_wire,
 };
 use holdfast_proto::{
     KeyRange,
+    reason::{FOUND, REASON, Reason as Sent},
     v1::{self, watch_request::Request as Asked, watch_response::Body},
 };
 use prost::Message as _;
@@ -246,8 +247,7 @@ impl WatchSession {
             Ok(Some(Asked::Progress(_))) => self.watch.request_progress(),
             _ => {
                 let why = "a stream carries one watch; open another stream for the next one";
-                self.fail(refusal(Code::InvalidArgument, "invalid", why))
-                    .await;
+                self.fail(Sent::Invalid.status(why)).await;
             }
         }
     }
@@ -301,9 +301,7 @@ impl WatchSession {
         let mut status = status(error);
         if is_reverted {
             let accepted_at_ms = self.watch.seen().accepted_after_ms;
-            status
-                .metadata_mut()
-                .insert("holdfast-found", accepted_at_ms.into());
+            status.metadata_mut().insert(FOUND, accepted_at_ms.into());
         }
         self.fail(status).await;
     }
@@ -318,7 +316,7 @@ impl WatchSession {
 /// The status with which a server would have ended the watch.
 fn status(error: WatchError) -> Status {
     match error {
-        WatchError::Denied { message } => refusal(Code::PermissionDenied, "not_allowed", message),
+        WatchError::Denied { message } => Sent::NotAllowed.status(message),
         WatchError::Unauthorized { message } => Status::unauthenticated(format!(
             "the certificate check between the agent of this node and the servers failed: {message}"
         )),
@@ -329,11 +327,11 @@ fn status(error: WatchError) -> Status {
             };
             let mut status = Status::new(code, message);
             if let Ok(value) = reason.as_str().parse() {
-                status.metadata_mut().insert("holdfast-reason", value);
+                status.metadata_mut().insert(REASON, value);
             }
             status
         }
-        other => refusal(Code::Internal, "internal", other.to_string()),
+        other => Sent::Internal.status(other.to_string()),
     }
 }
 

@@ -2,6 +2,7 @@
 
 use axum::response::{AppendHeaders, IntoResponse, Response};
 use holdfast_client::{ReadError, WriteError};
+use holdfast_proto::reason::Reason;
 use http::{StatusCode, header};
 use serde_json::{Value as Json, json};
 use tonic::{Code, Status};
@@ -105,11 +106,8 @@ impl IntoResponse for Failure {
 impl From<Status> for Failure {
     fn from(status: Status) -> Self {
         let why = status.message();
-        let reason = status.metadata().get("holdfast-reason");
         match status.code() {
-            _ if reason.is_some_and(|reason| reason == "destroyed") => {
-                Self::new(StatusCode::NOT_FOUND, why)
-            }
+            _ if Reason::Destroyed.is_of(&status) => Self::new(StatusCode::NOT_FOUND, why),
             Code::PermissionDenied | Code::Unauthenticated => Self::denied(why),
             Code::Unavailable | Code::DeadlineExceeded | Code::Aborted => Self::unavailable(why),
             Code::NotFound | Code::OutOfRange => Self::not_found(),

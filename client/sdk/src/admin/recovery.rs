@@ -31,7 +31,11 @@ impl KeyringClient {
             .await
             .map_err(|error| match error {
                 // The key was registered.
-                WriteError::Unreachable { waited, last } => WriteError::unknown(waited, &last),
+                WriteError::Unreachable { waited, .. } => WriteError::Unknown {
+                    waited,
+                    last: "the key is registered, but no server accepted its verification"
+                        .to_owned(),
+                },
                 error => error,
             })?;
         let texts = shares.iter().map(|share| {

@@ -373,20 +373,7 @@ impl Client {
             _ => nodes.record_unreachable(node, started_at),
         }
         node.doubt_majority();
-        progress.may_be_applied |= class == FailureClass::RetryUnknown;
-        // A node's own reason says more than a failed connection, and that more than a timeout.
-        let weight = if is_timeout(&status) {
-            0
-        } else {
-            1 + u8::from(status.metadata().contains_key(reason::REASON))
-        };
-        if progress.last.is_empty()
-            || weight >= progress.weight.max(1)
-            || class == FailureClass::Untrusted
-        {
-            progress.weight = weight;
-            progress.last = format!("{}: {}", node.address(), describe(&status));
-        }
+        progress.note(node.address(), &status, class);
         tracing::debug!(last = progress.last, ?class, "attempt failed");
         if class == FailureClass::Untrusted {
             progress.untrusted += 1;

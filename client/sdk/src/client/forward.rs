@@ -183,7 +183,7 @@ impl From<Failure> for NotForwarded {
         match failure {
             Failure::Refused(status) => Self::Refused(status),
             Failure::Unreachable { last, .. } => Self::Unreachable(last),
-            Failure::Unknown { last, .. } => Self::Unknown(crate::error::without_outcome(&last)),
+            Failure::Unknown { last, .. } => Self::Unknown(last),
             Failure::Untrusted { message } => Self::Untrusted(message),
         }
     }

@@ -331,10 +331,10 @@ impl Enrolment {
                 EnrolmentError::Waiting(status.message().to_owned())
             }
             Failure::Refused(status) => EnrolmentError::Refused(status.message().to_owned()),
-            Failure::Untrusted { message } => EnrolmentError::Refused(format!(
+            // Its message advises a context, which this machine does not have yet.
+            Failure::Untrusted { .. } => EnrolmentError::Refused(format!(
                 "the token is not from the cluster at {endpoints}, its CA was replaced since, or this machine's \
-                 clock is wrong; the token was not sent, ask an administrator for a new one ({})",
-                message.split("; ").next().unwrap_or_default()
+                 clock is wrong; the token was not sent, ask an administrator for a new one"
             )),
             Failure::Unknown { waited, last } | Failure::Unreachable { waited, last } => {
                 EnrolmentError::Unavailable(format!(

@@ -88,6 +88,6 @@ pub(crate) fn has_ended(reason: &Reason) -> bool {
 /// The reason of a refusal by [`Carrier::Orphaned`].
 const RUNTIME_ENDED: &str = "runtime_ended";
 /// The reason of a refusal by a node in this process. Other nodes send it with a code that allows another attempt.
-const STOPPED: &str = "stopped";
+const STOPPED: &str = crate::reason::Sent::Stopped.as_str();
 const ADVICE: &str = "the tokio runtime in which this client was created has ended; create the client in a runtime that \
     outlives it, for example one client in each test";

@@ -17,12 +17,12 @@ use std::{
 use arc_swap::ArcSwapOption;
 use holdfast_proto::generation::{PROOF, REVISION, SignedGeneration};
 use http::{HeaderMap, HeaderValue, Request, Response};
-use tonic::{Code, body::Body, metadata::BinaryMetadataValue, transport::Error};
+use tonic::{body::Body, metadata::BinaryMetadataValue, transport::Error};
 use tower::Service;
 
 use crate::{
-    client::forward::refusal,
     reason::REASON,
+    reason::Sent,
     transport::carrier::{Carrier, Responding},
 };
 
@@ -152,7 +152,7 @@ impl Future for CheckedResponse {
         let response = ready!(Pin::new(&mut self.response).poll(context))?;
         Poll::Ready(Ok(match &self.node {
             Some(node) if !node.accepts(response.headers()) => {
-                refusal(Code::Unavailable, "fenced", OUTDATED).into_http()
+                Sent::Fenced.status(OUTDATED).into_http()
             }
             _ => response,
         }))

@@ -1,8 +1,7 @@
 //! Why a request is not forwarded, and the error that the caller receives.
 
-use holdfast_client::forward::refusal;
-use holdfast_proto::{Key, KeyRange};
-use tonic::{Code, Status};
+use holdfast_proto::{Key, KeyRange, reason::Reason};
+use tonic::Status;
 
 use super::grants::AuthenticatedPeer;
 
@@ -29,7 +28,7 @@ pub(in crate::socket) enum AccessKind {
 impl Denial {
     pub(in crate::socket) fn status(&self, caller: &AuthenticatedPeer) -> Status {
         let peer = &caller.peer;
-        let denied = |message| refusal(Code::PermissionDenied, "not_allowed", message);
+        let denied = |message| Reason::NotAllowed.status(message);
         match self {
             Self::NotAllowed { kind, range } => {
                 let (verb, advice) = match kind {
@@ -54,11 +53,8 @@ impl Denial {
                  [[socket.allow]] with `all = true` to the agent's settings, or use a context that connects to \
                  the servers directly"
             )),
-            Self::Invalid(why) => refusal(Code::InvalidArgument, "invalid", *why),
-            Self::UnknownFields => refusal(
-                Code::InvalidArgument,
-                "invalid",
-                "the request has fields that the agent of this node does not know, so it cannot be authorized; \
+            Self::Invalid(why) => Reason::Invalid.status(*why),
+            Self::UnknownFields => Reason::Invalid.status("the request has fields that the agent of this node does not know, so it cannot be authorized; \
                  update kvagent",
             ),
         }
@@ -73,7 +69,7 @@ pub(in crate::socket) fn no_access(caller: &AuthenticatedPeer) -> Status {
         caller.peer,
         caller.peer.as_setting()
     );
-    refusal(Code::PermissionDenied, "not_allowed", message)
+    Reason::NotAllowed.status(message)
 }
 
 /// A range as text for messages.

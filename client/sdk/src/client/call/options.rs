@@ -5,8 +5,8 @@ use std::time::Duration;
 use holdfast_proto::limits;
 
 use crate::{
-    client::forward::refusal,
     error::Failure,
+    reason::Sent,
     transport::node::{Needs, Route},
 };
 
@@ -50,7 +50,7 @@ impl Call {
             self.bytes,
             limits::REQUEST_BYTES
         );
-        let status = refusal(tonic::Code::InvalidArgument, "too_large", message);
+        let status = Sent::TooLarge.status(message);
         Err(Failure::Refused(status))
     }
 }

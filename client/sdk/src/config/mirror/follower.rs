@@ -18,7 +18,7 @@ use super::{
     MirrorView, Shared,
     probe::{newest_revision, responsive_node},
 };
-use crate::{Client, EventKind, Reason, Watch, WatchError, WatchItem};
+use crate::{Client, EventKind, Reason, Watch, WatchError, WatchItem, transport::carrier};
 
 /// The task that updates a mirror.
 pub(super) struct Follower {
@@ -216,6 +216,8 @@ impl Follower {
             self.client.complete_advice(message);
         }
         let was_reverted = self.shared.is_reverted();
+        let is_final =
+            matches!(&error, WatchError::Refused { reason, .. } if carrier::has_ended(reason));
         if !was_reverted {
             tracing::warn!(%error, "the mirror cannot follow the cluster");
         }
@@ -237,6 +239,10 @@ impl Follower {
             self.shared
                 .secrets_checked
                 .send_if_modified(|()| !was_reverted);
+        }
+        if is_final {
+            self.shared.has_quorum.store(false, Ordering::Release);
+            return std::future::pending().await;
         }
         drop(tokio::time::timeout(RETRY_DELAY, self.client.until_new_credentials()).await);
     }

@@ -60,9 +60,10 @@ pub(super) async fn verify(
                  of all nodes to snapshots; to use its present state, save what only clients have (see `kvctl status`), then run \
                  `kvctl fleet accept-revert`"
             ));
-            status
-                .metadata_mut()
-                .insert(REASON, MetadataValue::from_static("reverted"));
+            status.metadata_mut().insert(
+                REASON,
+                MetadataValue::from_static(holdfast_proto::reason::REVERTED),
+            );
             status.metadata_mut().insert(FOUND, accepted_at_ms.into());
             Err(status)
         }
