@@ -105,17 +105,31 @@ pub(crate) fn stage(
 ) -> Result<Staged, InstallError> {
     match settings.target() {
         Target::Folder(folder) => {
-            let owner = Owner::resolve(settings.owner.as_deref(), settings.group.as_deref());
-            let owner = owner.map_err(|why| InstallError::UnknownOwner {
-                path: folder.to_owned(),
-                why,
-            })?;
-            versions::stage(folder, settings, owner, serial, desired).map(Staged::Version)
+            let access = folder_access(settings, folder)?;
+            versions::stage(folder, settings, access, serial, desired).map(Staged::Version)
         }
         Target::SingleFiles | Target::App(_) => {
             single_files::stage(desired).map(Staged::SingleFiles)
         }
     }
+}
+
+/// Fails if the set has a folder into which nothing would be installed.
+pub(crate) fn check_folder(settings: &SetSettings) -> Result<(), InstallError> {
+    match settings.target() {
+        Target::Folder(folder) => versions::check(folder, folder_access(settings, folder)?),
+        Target::SingleFiles | Target::App(_) => Ok(()),
+    }
+}
+
+fn folder_access(settings: &SetSettings, folder: &Path) -> Result<Access, InstallError> {
+    let owner = Owner::resolve(settings.owner.as_deref(), settings.group.as_deref());
+    let owner = owner.map_err(|why| InstallError::UnknownOwner {
+        path: folder.to_owned(),
+        why,
+    })?;
+    let mode = settings.folder_mode.bits();
+    Ok(Access { owner, mode })
 }
 
 /// Deletes all versions of a set in a folder. Returns whether there were any.

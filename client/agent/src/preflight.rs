@@ -14,6 +14,7 @@ use holdfast_os::Owner;
 pub(crate) use self::{addresses::claim_addresses, sandbox::Sandbox};
 use crate::{
     error::{CommandError, Exit, chain},
+    install::{self, InstallError},
     render,
     settings::{PasswordSource, SetSettings, Settings, SocketSettings},
 };
@@ -89,6 +90,10 @@ async fn check_parts(settings: &Settings) -> Vec<String> {
 /// Templates that do not parse, missing files, and users and groups that do not exist.
 fn check_set(set: &SetSettings) -> Vec<String> {
     let mut problems = Vec::new();
+    // Other errors are those of the sandbox, the rights or the owner, which have better messages.
+    if let Err(error @ InstallError::Unusable { .. }) = install::check_folder(set) {
+        problems.push(format!("{}: {error}", set.table()));
+    }
     let certificate = set.certificate.as_ref();
     if let Some(PasswordSource::File(path)) =
         certificate.and_then(|certificate| certificate.password.as_ref())

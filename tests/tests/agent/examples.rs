@@ -191,3 +191,18 @@ async fn the_check_of_the_nginx_example_works_in_the_sandbox_of_the_unit() {
 pub(crate) fn nginx(cluster: &Cluster, change: impl Fn(String) -> String) -> Agent {
     with_example(cluster, "nginx", change)
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn check_names_a_folder_that_the_agent_would_refuse() {
+    let (cluster, _) = one_node().await;
+    let settings = "[[set]]\nname = 'shop'\nfolder = 'volume'\nprefixes = ['shop/']\n\
+        file = [{ path = 'shop.json', format = 'json' }]";
+    let agent = Agent::new(&cluster, "agent", settings).unwrap();
+    fs::create_dir(agent.join("volume")).unwrap();
+    check(&agent).await;
+    let open = std::os::unix::fs::PermissionsExt::from_mode(0o777);
+    fs::set_permissions(agent.join("volume"), open).unwrap();
+    let mut command = tokio::process::Command::new(holdfast_tests::harness::binaries::kvagent());
+    let ran = run(command.arg("check").arg("--config").arg(agent.config())).await;
+    ran.fails(1, &["volume", "writable by all users"]);
+}

@@ -22,15 +22,11 @@ pub(crate) struct Staged {
 pub(super) fn stage(
     folder: &Path,
     settings: &SetSettings,
-    owner: Owner,
+    access: Access,
     serial: u64,
     desired: &DesiredSet,
 ) -> Result<Staged, InstallError> {
-    let access = Access {
-        owner,
-        mode: settings.folder_mode.bits(),
-    };
-    let root = open_root(folder, access)?;
+    let root = usable(Directory::create(folder, access)?, folder, access)?;
     delete_leftovers(&root)?;
     let staging = format!("{STAGING}{serial:06}");
     let version = format!("{serial:06}-r{}", desired.revision);
@@ -204,9 +200,16 @@ pub(super) fn read_nested(
     folder.as_ref().unwrap_or(root).read(name)
 }
 
-/// Opens or creates the folder with all versions.
-fn open_root(folder: &Path, access: Access) -> Result<Directory, InstallError> {
-    let root = Directory::create(folder, access)?;
+/// Fails as [`stage`] would because of a folder that exists. Writes nothing.
+pub(super) fn check(folder: &Path, access: Access) -> Result<(), InstallError> {
+    match Directory::open(folder) {
+        Err(error) if error.is_not_found() => Ok(()),
+        root => usable(root?, folder, access).map(drop),
+    }
+}
+
+/// The folder with all versions, unless others could change it or have filled it.
+fn usable(root: Directory, folder: &Path, access: Access) -> Result<Directory, InstallError> {
     let unusable = |path: PathBuf, why| Err(InstallError::Unusable { path, why });
     let found = root.access()?;
     let problem = if cfg!(windows) {
