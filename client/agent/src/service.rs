@@ -22,6 +22,7 @@ mod holder;
 mod launcher;
 mod maintenance;
 mod memory;
+mod ports;
 mod readiness;
 mod standing;
 mod systemctl;

@@ -11,6 +11,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use holdfast_model::service::Port;
 use netlink_packet_core::{
     NLM_F_DUMP, NLM_F_REQUEST, NetlinkHeader, NetlinkMessage, NetlinkPayload, Nla as _,
 };
@@ -32,6 +33,15 @@ pub struct Listener {
 }
 
 impl Listener {
+    /// Its port.
+    pub fn port(&self) -> Port {
+        if self.is_udp {
+            Port::Udp(self.address.port())
+        } else {
+            Port::Tcp(self.address.port())
+        }
+    }
+
     /// Whether clients reach it under this address of the machine.
     pub fn serves(&self, address: IpAddr) -> bool {
         match self.address.ip().to_canonical() {
@@ -45,6 +55,17 @@ impl Listener {
 /// The listeners of a control group, as systemd names it, and of the groups below it. Fails if this machine cannot tell.
 pub fn listeners(control_group: &str) -> io::Result<Vec<Listener>> {
     Ok(sockets(&folders(control_group)?)?.into_values().collect())
+}
+
+/// The listeners of this machine that belong to none of these control groups.
+pub fn listeners_outside(control_groups: &[String]) -> io::Result<Vec<Listener>> {
+    let mut own = Vec::new();
+    for control_group in control_groups {
+        own.extend(ids(&folders(control_group)?));
+    }
+    Ok(of_groups(|group| !own.contains(&group))?
+        .into_values()
+        .collect())
 }
 
 /// The ids of the processes that have one of these listeners open. Only root sees those of other users.
@@ -77,10 +98,14 @@ pub fn listening_processes(control_group: &str) -> io::Result<Vec<String>> {
         .collect())
 }
 
-/// The id of a group is the inode number of its folder.
 fn sockets(folders: &[PathBuf]) -> io::Result<BTreeMap<u32, Listener>> {
-    let groups = Vec::from_iter(folders.iter().flat_map(fs::metadata).map(|it| it.ino()));
+    let groups = ids(folders);
     of_groups(|group| groups.contains(&group))
+}
+
+/// The id of a group is the inode number of its folder.
+fn ids(folders: &[PathBuf]) -> Vec<u64> {
+    Vec::from_iter(folders.iter().flat_map(fs::metadata).map(|it| it.ino()))
 }
 
 /// By their inode numbers.

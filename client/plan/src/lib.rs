@@ -10,7 +10,7 @@
 //! planner follows six rules:
 //!
 //! 1. **Files are proven when the service has started with them and stayed healthy for ten minutes.** See `set::probation`.
-//! 2. **Files are rejected only if they fail, earlier files then work, and they fail again.** See `set::search`.
+//! 2. **Files are rejected only if they fail and earlier files then work, twice in a row.** See `set::search`.
 //! 3. **A restart installs the files again while the service is stopped.** See `set::loading`.
 //! 4. **A change touches only the files that it changes.** See `set::edits`.
 //! 5. **What a package manager writes or deletes is not captured.** See `set::edits`.

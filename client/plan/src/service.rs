@@ -24,11 +24,12 @@ mod tenure;
 
 use std::time::Duration;
 
+use holdfast_model::service::Port;
 use holdfast_proto::LeaseId;
 
 pub(crate) use self::needs::{Needs, usage_of};
 pub use self::{
-    event::{Effect, Event, Process, Report, Stop, View},
+    event::{Effect, Event, Observation, Process, Report, Stop, View},
     readiness::Obstacle,
     rules::Rules,
 };
@@ -55,6 +56,8 @@ struct Facts {
     view: Option<View>,
     /// What keeps this machine from running the service.
     setup_problem: Option<String>,
+    /// A port of the service that another program has on this machine.
+    taken_port: Option<Port>,
     is_shutting_down: bool,
     /// How long the service last took to become healthy here, or on a later holder if that was longer.
     start_time: Option<Duration>,
@@ -68,6 +71,7 @@ impl Candidate {
                 lease: None,
                 view: None,
                 setup_problem: Some(STARTING.to_owned()),
+                taken_port: None,
                 is_shutting_down: false,
                 start_time: None,
             },
@@ -109,6 +113,7 @@ impl Candidate {
                 facts.view = Some(view);
             }
             (Event::Setup(problem), _) => facts.setup_problem = problem,
+            (Event::TakenPort(port), _) => facts.taken_port = port,
             (Event::Shutdown, _) => facts.is_shutting_down = true,
             (Event::Adopted { token }, role) => {
                 *role = Role::Holder(Tenure::adopt(now, &facts.rules, token))
@@ -138,12 +143,11 @@ impl Candidate {
                 &mut effects,
             )
         {
-            if claim.was_spare {
-                needs.set_edits_aside();
-            }
+            needs.each(|set| set.note_takeover(claim.was_spare));
             self.role = Role::Holder(Tenure::begin(clock.now, &self.facts.rules, claim.token));
         }
         if let Role::Holder(tenure) = &mut self.role {
+            tenure.expect_ports(&self.facts, needs);
             tenure.advance(clock, &mut self.facts, needs, &mut effects);
             if tenure.is_over() {
                 self.role = Role::Standby(Standby::after(clock.now, tenure.token()));

@@ -10,6 +10,7 @@
 //! | `report` and `fitness` | what people, other nodes and the service learn |
 
 mod agenda;
+mod edit_kind;
 mod edits;
 mod files;
 mod fitness;
@@ -45,6 +46,7 @@ use self::{
     versions::{Versions, Wanted},
 };
 pub use self::{
+    edit_kind::EditKind,
     edits::{Edit, EditMemory, Inspection, Packages, Publication, Unpublished},
     files::{Digest, Files},
     memory::{Load, Memory},
@@ -169,7 +171,11 @@ impl Set {
 
     /// Whether the installed files are there to be tested, so that a failure is a result and no reason to move the service.
     pub(crate) fn is_testing(&self) -> bool {
-        self.versions.search.is_running() || self.versions.is_on_trial()
+        self.versions.search.is_running() || self.is_on_trial()
+    }
+
+    pub(crate) fn is_on_trial(&self) -> bool {
+        self.versions.is_on_trial()
     }
 
     /// Whether a search is running in which only a start tests the files.
@@ -216,7 +222,7 @@ impl Set {
         let Some(subject) = self.subject() else {
             return;
         };
-        self.edits.memory.are_made_on_spare = false;
+        self.edits.note_service();
         let uptake = &mut self.uptake;
         if self.usage.has_earlier_start {
             // Another service runs with earlier files, and what is known about that one stays.
@@ -237,10 +243,13 @@ impl Set {
         }
     }
 
-    /// A spare takes over although it has edits.
-    pub(crate) fn set_edits_aside(&mut self) {
-        if self.edits.set_aside() {
-            self.edits.expect_search();
+    /// This node takes the service over. The edits of a spare become copies for good.
+    pub(crate) fn note_takeover(&mut self, was_spare: bool) {
+        if was_spare {
+            self.edits.memory.kind = EditKind::Drafts;
+            self.edits.set_aside();
+        } else {
+            self.edits.memory.kind.end_drafts();
         }
     }
 
@@ -287,6 +296,12 @@ impl Set {
         self.uptake.review(clock, &self.rules, &self.usage, subject);
         if self.is_spare() {
             self.uptake.probation = None;
+            // With capture, they may also be the last saves of the service.
+            if self.rules.is_app() && !self.rules.captures() && self.usage.is_held_elsewhere {
+                self.edits.memory.kind = EditKind::Drafts;
+            }
+        } else if self.usage.activity != Some(Activity::Stopped) {
+            self.edits.note_service();
         }
         // An installation that is under way outdates what is known about the files.
         if !self.agenda.is_free() {
@@ -400,7 +415,10 @@ impl Set {
     }
 
     fn is_confirming(&self) -> bool {
-        matches!(self.versions.search, Search::Confirming(..))
+        matches!(
+            self.versions.search,
+            Search::Confirming(..) | Search::Returning(..)
+        )
     }
 
     /// The files that the service has proven on this node. Files that can never go back need no probation.

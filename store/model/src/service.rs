@@ -17,6 +17,7 @@ mod activity;
 mod event;
 mod maintenance;
 mod name;
+mod port;
 mod rules;
 
 use std::{
@@ -32,6 +33,7 @@ pub use self::{
     event::{Change, Event, Release, Step},
     maintenance::{Maintenance, Stage},
     name::{Part, ServiceName},
+    port::Port,
     rules::check,
 };
 use crate::{
@@ -89,6 +91,9 @@ pub struct ServiceState {
     /// For each set: the files with which it was last healthy, unless those are the proven ones.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub running: BTreeMap<String, Running>,
+    /// The ports on which it has last served its addresses. Earlier releases drop them.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub ports: BTreeSet<Port>,
     /// How long its last start took, in milliseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start_ms: Option<u64>,

@@ -5,7 +5,7 @@
 
 use std::{path::Path, sync::Arc};
 
-use holdfast_plan::set::{Digest, Evidence, Files, Load, Memory, Opened, Search};
+use holdfast_plan::set::{Digest, EditKind, Evidence, Files, Load, Memory, Opened, Search};
 
 use super::blocking;
 use crate::{
@@ -125,8 +125,12 @@ impl Journal {
         if let Load::Done(evidence) = memory.load {
             record.note_load(evidence.is_acceptance());
         }
-        let returning = &memory.edits.returning;
-        record.aside.retain(|path, _| returning.contains(path));
+        let kind = &memory.edits.kind;
+        record.aside.retain(|path, _| kind.returns(path));
+        // A draft that a change has replaced must not return to the service if that change fails.
+        if record.memory.edits.kind == EditKind::Drafts && *kind != EditKind::Drafts {
+            record.replaced = None;
+        }
         record.memory = memory;
         self.problem = self.save().await.err();
     }

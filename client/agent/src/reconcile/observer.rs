@@ -31,13 +31,24 @@ impl Observer {
 
     /// `installed_at` is the time of the last installation.
     pub(super) async fn observe(&self, installed_at: Option<SystemTime>, mailbox: &SetMailbox) {
-        let unit = self.unit(installed_at).await;
+        #[cfg_attr(windows, allow(unused_mut, reason = "its services have one process"))]
+        let mut unit = self.unit(installed_at).await;
         let health = match &unit {
             // The state of the unit says the same.
             Some(_) if self.context.settings.is_health_of_unit() => None,
             Some(Unit::Running { .. }) | None => self.health().await,
             Some(_) => None,
         };
+        #[cfg(unix)]
+        if let Some(Unit::Running { run, .. }) = unit {
+            let settings = &self.context.settings;
+            let is_healthy = health == Some(Ok(()));
+            let why =
+                unit::ended_unseen(&settings.units(), settings.health.as_ref(), is_healthy).await;
+            unit = why
+                .map(|why| unit::unless_packaging(Unit::Ended { run, why }))
+                .or(unit);
+        }
         let state = unit.clone();
         mailbox.tell(Event::Observed(Observation { unit, health }));
         if let Some(state) = state

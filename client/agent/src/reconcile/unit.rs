@@ -1,6 +1,7 @@
 //! The unit of systemd that uses a set. `windows_unit.rs` has the same functions for a service of Windows.
 
 use std::{
+    collections::BTreeSet,
     path::Path,
     time::{Duration, SystemTime},
 };
@@ -10,6 +11,7 @@ use holdfast_app::{
     unit::{WATCH_PROPERTIES, why_unwatchable},
 };
 use holdfast_plan::set::{Outcome, Shared, Unit, UnitKind};
+use parking_lot::Mutex;
 use rustix::time::{ClockId, clock_gettime};
 
 use super::{
@@ -20,7 +22,7 @@ use super::{
 };
 use crate::{
     service::{Properties, systemctl},
-    settings::{HookSettings, SetSettings},
+    settings::{HealthSettings, HookSettings, SetSettings},
 };
 
 /// Follows the starts and ends of a unit.
@@ -127,6 +129,36 @@ pub(super) async fn start(
     verdict(started)
 }
 
+/// Why a service has ended although systemd calls its units active, as it does with those of init scripts.
+///
+/// A unit that had processes, and has none, has ended, unless it is oneshot or the service `is_healthy`.
+pub(crate) async fn ended_unseen(
+    units: &[&str],
+    health: Option<&HealthSettings>,
+    is_healthy: bool,
+) -> Option<String> {
+    for unit in units.iter().filter(|it| !is_socket(it)) {
+        let state = Properties::state_of(unit).await.ok()?;
+        if state.get("ActiveState") != "active" || state.get("Type") == "oneshot" {
+            continue;
+        }
+        let mut inhabited = INHABITED.lock();
+        if state.has_processes() {
+            inhabited.insert((*unit).to_owned());
+            continue;
+        }
+        // `kvctl app add` has seen the processes of such a unit.
+        let mut listening = health.iter().flat_map(|it| it.listening.iter().flatten());
+        let had_processes = inhabited.contains(*unit) || listening.any(|it| it == unit);
+        // The state of the unit is no evidence for itself.
+        let is_vouched_for = is_healthy && health.is_some_and(|it| it.unit().is_none());
+        if had_processes && !is_vouched_for {
+            return Some(format!("{unit} has no processes any more"));
+        }
+    }
+    None
+}
+
 /// On Linux, the record of a service has that.
 pub(super) async fn shared(_: &Context, _: &Unit) -> Option<Shared> {
     None
@@ -173,14 +205,19 @@ impl Tracker {
             },
             _ => Unit::Changing,
         };
-        let is_excused =
-            matches!(state, Unit::Ended { .. }) && PackageManager::below(Path::new("/")).is_running;
-        Some((
-            if is_excused { Unit::Stopped } else { state },
-            SystemTime::now() - age,
-        ))
+        Some((unless_packaging(state), SystemTime::now() - age))
     }
 }
 
+/// A unit that ends while a package manager runs counts as stopped.
+pub(super) fn unless_packaging(state: Unit) -> Unit {
+    match state {
+        Unit::Ended { .. } if PackageManager::below(Path::new("/")).is_running => Unit::Stopped,
+        state => state,
+    }
+}
+
+/// The units that this agent has seen active with processes.
+static INHABITED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 /// Most services say that they run before they have read their settings.
 const MIN_RUNNING_TIME: Duration = Duration::from_secs(1);

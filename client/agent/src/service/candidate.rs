@@ -89,6 +89,7 @@ impl Candidate {
                 session.renew().boxed(),
                 session.observe().boxed(),
                 session.inspect().boxed(),
+                session.watch_ports().boxed(),
                 session.publish().boxed(),
                 session.track_maintenance().boxed(),
             ]);

@@ -6,7 +6,7 @@ use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::Futures
 use holdfast_client::{Transaction, services::ServiceError};
 use holdfast_guard::{Cause, Guarded, Report};
 use holdfast_model::service::{self as record, Service, Step};
-use holdfast_plan::service::{Effect, Event, Process, Stop};
+use holdfast_plan::service::{Effect, Event, Observation, Process, Stop};
 use holdfast_proto::Backoff;
 use tokio::{
     sync::{mpsc, watch},
@@ -17,7 +17,7 @@ use super::{
     Activity,
     candidate::{Candidate, Complaint, RENEWAL_INTERVAL, RETRY_DELAY, Session},
     guard::Plan,
-    readiness,
+    ports, readiness,
 };
 use crate::{
     error::chain,
@@ -25,7 +25,7 @@ use crate::{
         ServiceOrder,
         hook::{self, HookContext},
         packages::PackageManager,
-        service_health,
+        service_health, unit,
     },
     values::Extent,
 };
@@ -272,8 +272,7 @@ impl<'a> Holder<'a> {
                 (_, why) if is_over(&report) => Process::Unguarded(
                     why.unwrap_or_else(|| "its guard was ended or hung".to_owned()),
                 ),
-                (_, Some(why)) if self.is_package_manager_running() => Process::Interrupted(why),
-                (_, Some(why)) => Process::Ended(why),
+                (_, Some(why)) => self.ending(why),
                 (_, None) => Process::Running,
             };
             let stop = if matches!(process, Process::Unguarded(_)) {
@@ -290,32 +289,45 @@ impl<'a> Holder<'a> {
         }
     }
 
-    /// It stops units, and no other programs.
-    fn is_package_manager_running(&self) -> bool {
-        self.candidate.settings.unit.is_some() && PackageManager::below("/".as_ref()).is_running
+    fn ending(&self, why: String) -> Process {
+        // A package manager stops units, and no other programs.
+        if self.candidate.settings.unit.is_some() && PackageManager::below("/".as_ref()).is_running
+        {
+            Process::Interrupted(why)
+        } else {
+            Process::Ended(why)
+        }
     }
 
     async fn check(&self, number: u64) {
+        let observation = self.observe().await;
+        self.candidate
+            .link
+            .tell(Event::Checked(number, observation));
+    }
+
+    async fn observe(&self) -> Observation {
         let settings = &self.candidate.settings;
-        let link_problem = readiness::address_problem(settings, true);
+        if let Some(why) = readiness::address_problem(settings, true) {
+            return Observation::Disconnected(why);
+        }
         // The settings were validated when they were loaded.
-        let health = settings
-            .health
-            .as_ref()
-            .and_then(|health| Some((health.check().ok()?, health.timeout)));
-        let result = match (link_problem.clone(), health) {
-            (Some(why), _) => Err(why),
-            (None, Some((check, limit))) => {
+        let health = settings.health.as_ref();
+        let result = match health.and_then(|it| Some((it.check().ok()?, it.timeout))) {
+            Some((check, limit)) => {
                 let result = service_health::run(&check, &self.context(), limit.get()).await;
-                result.map_err(|error| error.to_string())
+                Some(result.map_err(|error| error.to_string()))
             }
-            (None, None) => Ok(()),
+            None => None,
         };
-        self.candidate.link.tell(Event::Checked {
-            number,
-            result,
-            has_lost_link: link_problem.is_some(),
-        });
+        let is_healthy = result == Some(Ok(()));
+        if let Some(why) = unit::ended_unseen(&settings.units(), health, is_healthy).await {
+            return Observation::Ended(self.ending(why));
+        }
+        match result {
+            Some(Err(why)) => Observation::Unhealthy(why),
+            _ => Observation::Healthy(ports::served(settings).await),
+        }
     }
 
     /// Runs the hook until it succeeds, or the tenure ends.

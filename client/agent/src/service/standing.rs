@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     candidate::{Candidate, Complaint, POLL_INTERVAL, RETRY_DELAY, Session},
-    readiness,
+    ports, readiness,
 };
 use crate::{error::chain, settings::WithoutQuorum};
 
@@ -52,6 +52,25 @@ impl Session<'_> {
                 Ok(Err(_)) => sleep(POLL_INTERVAL).await,
                 Err(_) => {}
             }
+        }
+    }
+
+    /// Tells the planner whether another program has a port that the service would need here.
+    pub(super) async fn watch_ports(&self) -> Infallible {
+        let Candidate { settings, link, .. } = self.candidate;
+        loop {
+            let ports = self
+                .until(Instant::now(), |view| {
+                    Some(view.service.state.ports.clone())
+                })
+                .await;
+            let taken = if self.candidate.is_active() {
+                None
+            } else {
+                ports::taken(settings, &ports).await
+            };
+            link.tell(Event::TakenPort(taken));
+            sleep(PORT_INTERVAL).await;
         }
     }
 
@@ -123,3 +142,4 @@ impl Session<'_> {
 
 /// Each look starts several programs.
 const SETUP_INTERVAL: Duration = Duration::from_secs(30);
+const PORT_INTERVAL: Duration = Duration::from_secs(5);

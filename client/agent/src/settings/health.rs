@@ -42,7 +42,7 @@ pub(crate) enum HealthCheck {
 
 impl HealthSettings {
     /// The unit, if this is the default check of an app.
-    pub(super) fn unit(&self) -> Option<&str> {
+    pub(crate) fn unit(&self) -> Option<&str> {
         let (unit, command) = self.exec.as_ref()?.split_last()?;
         (command == holdfast_app::IS_ACTIVE).then_some(unit)
     }

@@ -1,8 +1,8 @@
 //! What the planner asks the executor of a service to do, and what it learns in return.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use holdfast_model::service::{self as record, Service};
+use holdfast_model::service::{self as record, Port, Service};
 use holdfast_proto::LeaseId;
 
 use super::Obstacle;
@@ -75,19 +75,27 @@ pub enum Event {
     TookOver(Option<u64>),
     /// The guard reports on the service.
     Process(Process),
-    /// The result of [`Effect::Check`].
-    Checked {
-        /// The number of that effect.
-        number: u64,
-        /// Why it has failed.
-        result: Result<(), String>,
-        /// Whether an address is at fault, which no change of files excuses.
-        has_lost_link: bool,
-    },
+    /// The result of the [`Effect::Check`] with this number.
+    Checked(u64, Observation),
+    /// Another program has this port of the service on this machine, or none has.
+    TakenPort(Option<Port>),
     /// The guard is done, and no process of the service is left.
     Stopped,
     /// The cluster knows that this node has released the service.
     Released,
+}
+
+/// What one check of a service has found.
+#[derive(Clone, Debug)]
+pub enum Observation {
+    /// It has passed. With the ports that serve its addresses, if this machine can tell.
+    Healthy(Option<BTreeSet<Port>>),
+    /// It has failed for this reason.
+    Unhealthy(String),
+    /// An address is at fault, which no change of files excuses.
+    Disconnected(String),
+    /// A unit has no processes any more, although systemd calls it active.
+    Ended(Process),
 }
 
 /// What a guard reports.

@@ -48,10 +48,6 @@ impl<'a> Needs<'a> {
             .collect()
     }
 
-    pub(super) fn set_edits_aside(&mut self) {
-        self.each(Set::set_edits_aside);
-    }
-
     pub(super) fn each(&mut self, act: impl Fn(&mut Set)) {
         self.sets.iter_mut().for_each(|(_, set)| act(set));
     }

@@ -1,8 +1,10 @@
 //! The health checks of a service under its guard.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
-use super::Facts;
+use holdfast_model::service::Port;
+
+use super::{Facts, Observation, Process};
 use crate::{Time, time::Clock};
 
 #[derive(Default)]
@@ -11,10 +13,13 @@ pub(super) struct Pulse {
     number: u64,
     /// When the last check has ended. `None` while one runs.
     ended_at: Option<Time>,
-    /// The failed checks since the last one that passed, and the last error.
+    last: Option<Observation>,
+    /// Whether the check before it has found the same ports.
+    are_ports_steady: bool,
+    /// Whether a check fails if no port serves the addresses.
+    pub(super) needs_port: bool,
+    /// The failed checks since the last one that passed.
     failures: u32,
-    why: Option<String>,
-    has_lost_link: bool,
     has_passed: bool,
     excuse: Option<Excuse>,
 }
@@ -32,6 +37,7 @@ impl Pulse {
         *self = Self {
             number: self.number + 1,
             ended_at: Some(Time::default()),
+            needs_port: self.needs_port,
             ..Self::default()
         };
     }
@@ -50,20 +56,20 @@ impl Pulse {
         Some(self.number)
     }
 
-    pub(super) fn note(
-        &mut self,
-        now: Time,
-        number: u64,
-        result: Result<(), String>,
-        has_lost_link: bool,
-    ) {
+    pub(super) fn note(&mut self, now: Time, number: u64, observation: Observation) {
         if number != self.number {
             return;
         }
         self.ended_at = Some(now);
-        self.has_lost_link = has_lost_link;
-        self.why = result.err();
-        if self.why.is_some() {
+        let earlier_ports = self.ports().cloned();
+        self.last = Some(match observation {
+            Observation::Healthy(Some(ports)) if ports.is_empty() && self.needs_port => {
+                Observation::Unhealthy("no port serves its address any more".to_owned())
+            }
+            observation => observation,
+        });
+        self.are_ports_steady = self.ports() == earlier_ports.as_ref();
+        if self.why().is_some() {
             self.failures += 1;
             return;
         }
@@ -108,19 +114,51 @@ impl Pulse {
     }
 
     pub(super) fn last_error(&self) -> &str {
-        self.why.as_deref().unwrap_or("it has not started")
+        self.why().unwrap_or("it has not started")
+    }
+
+    /// The end of the service, if only a check has noticed it.
+    pub(super) fn ending(&self) -> Option<&Process> {
+        match &self.last {
+            Some(Observation::Ended(process)) => Some(process),
+            _ => None,
+        }
+    }
+
+    /// The ports to record in place of `known`. Those that come and go, as with FTP, would cause a write at each check.
+    pub(super) fn new_ports(&self, known: &BTreeSet<Port>) -> Option<BTreeSet<Port>> {
+        let is_settled = self.is_confirmed() && (self.are_ports_steady || known.is_empty());
+        self.ports()
+            .filter(|it| is_settled && *it != known)
+            .cloned()
     }
 
     /// Why a service that was healthy has failed.
     pub(super) fn failure(&self, clock: &Clock, facts: &Facts) -> Option<&str> {
-        let why = self.why.as_deref().filter(|_| self.is_failing())?;
+        let why = self.why().filter(|_| self.is_failing())?;
         let holds = |excuse: &Excuse| {
             let restart_timeout = facts.rules.restart_timeout(facts.start_time);
             let is_late = |(at, _): (Time, u64)| clock.has_reached(at + restart_timeout);
             let is_used_up = clock.has_reached(excuse.since + facts.rules.start_timeout());
             !is_used_up && !excuse.hook_end.is_some_and(is_late)
         };
-        (self.has_lost_link || !self.excuse.as_ref().is_some_and(holds)).then_some(why)
+        let is_disconnected = matches!(self.last, Some(Observation::Disconnected(_)));
+        (is_disconnected || !self.excuse.as_ref().is_some_and(holds)).then_some(why)
+    }
+
+    fn ports(&self) -> Option<&BTreeSet<Port>> {
+        match &self.last {
+            Some(Observation::Healthy(ports)) => ports.as_ref(),
+            _ => None,
+        }
+    }
+
+    fn why(&self) -> Option<&str> {
+        match self.last.as_ref()? {
+            Observation::Healthy(_) => None,
+            Observation::Unhealthy(why) | Observation::Disconnected(why) => Some(why),
+            Observation::Ended(_) => Some("it has ended"),
+        }
     }
 }
 
@@ -143,7 +181,7 @@ mod tests {
         });
         assert_ne!(earlier, later);
         for number in [earlier, later] {
-            pulse.note(clock.now, number, Ok(()), false);
+            pulse.note(clock.now, number, Observation::Healthy(None));
             assert_eq!(pulse.is_passing(), number == later);
         }
     }

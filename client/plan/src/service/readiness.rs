@@ -1,7 +1,8 @@
 //! Whether this node could take over a service.
 //!
 //! Rule 6: a spare is ready only if it has no unpublished edits and passes the check. If no spare is ready, one that fails only
-//! these two conditions takes over, and first sets its edits aside as copies.
+//! these two conditions takes over, and first sets its edits aside as copies. A port of the service that another program has
+//! counts as a failed check.
 
 use std::time::Duration;
 
@@ -58,7 +59,7 @@ pub(super) fn obstacle(
             set.rules().name
         )));
     }
-    let why = needs.iter().find_map(|set| {
+    let of_sets = needs.iter().find_map(|set| {
         let name = &set.rules().name;
         let fitness = Fitness::of(set);
         match (fitness.has_edits, fitness.passes_check) {
@@ -70,9 +71,10 @@ pub(super) fn obstacle(
             )),
             _ => None,
         }
-    })?;
+    });
+    let of_port = |port| format!("another program has its port {port} there; stop that program");
     Some(Obstacle {
-        why,
+        why: of_sets.or(facts.taken_port.map(of_port))?,
         can_stand_in: true,
     })
 }

@@ -91,20 +91,18 @@ impl Tenure {
     pub(super) fn handle(&mut self, now: Time, event: Event) {
         match (event, &self.phase) {
             (Event::Process(process), _) => self.process = Some((process, now)),
-            (
-                Event::Checked {
-                    number,
-                    result,
-                    has_lost_link,
-                },
-                _,
-            ) => {
-                self.pulse.note(now, number, result, has_lost_link);
-            }
+            (Event::Checked(number, observation), _) => self.pulse.note(now, number, observation),
             (Event::Stopped, Phase::Stopping(next)) => self.phase = Phase::Stopped(next.clone()),
             (Event::Released, Phase::Releasing) => self.phase = Phase::Over,
             _ => {}
         }
+    }
+
+    /// A trial fails if the service has served its addresses before, and no longer does on any port.
+    pub(super) fn expect_ports(&mut self, facts: &Facts, needs: &Needs<'_>) {
+        let view = facts.view.as_ref();
+        let has_listened = view.is_some_and(|view| !view.service.state.ports.is_empty());
+        self.pulse.needs_port = has_listened && needs.iter().any(Set::is_on_trial);
     }
 
     pub(super) fn advance(
@@ -311,8 +309,11 @@ impl Tenure {
             return Some(Phase::Running(None));
         }
         let service = self.unanswered(facts)?;
-        let news = needs
-            .news(service)
+        let ports = self.pulse.new_ports(&service.state.ports);
+        let ports = ports.filter(|_| !needs.iter().any(Set::is_testing));
+        let news = ports
+            .map(Step::Listens)
+            .or_else(|| needs.news(service))
             .map(|step| Change::Holder(self.token, step));
         if let Some(change) =
             news.or_else(|| self.preference.move_back(clock, &facts.rules, service))
@@ -462,7 +463,8 @@ impl Tenure {
 
     /// The fault, if the process of the service has ended.
     fn ending(&self, as_failure: fn(String) -> Failure) -> Option<Fault> {
-        Fault::of_process(&self.process.as_ref()?.0, as_failure)
+        let reported = &self.process.as_ref()?.0;
+        Fault::of_process(self.pulse.ending().unwrap_or(reported), as_failure)
     }
 
     /// Without a health check, a service must have run for a moment.

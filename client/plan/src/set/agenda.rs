@@ -252,7 +252,9 @@ fn purpose(set: &Set, wanted: &Wanted) -> Purpose {
         Search::Searching(case, _) if digest != case.first() => Purpose::Search,
         Search::Searching(..) | Search::Waiting(..) => Purpose::Retry,
         Search::Confirming(..) if !goes_back => Purpose::Advance,
-        Search::Confirming(..) | Search::Rejected(..) | Search::Settled => Purpose::Return,
+        Search::Confirming(..) | Search::Returning(..) | Search::Rejected(..) | Search::Settled => {
+            Purpose::Return
+        }
     }
 }
 

@@ -9,7 +9,7 @@ use std::{collections::BTreeSet, time::Duration};
 use holdfast_model::service::ServiceName;
 use serde::{Deserialize, Serialize};
 
-use super::{Outcome, Purpose, Task};
+use super::{EditKind, Outcome, Purpose, Task};
 use crate::{Time, time::Clock};
 
 /// The result of [`Task::Inspect`].
@@ -74,10 +74,9 @@ pub struct EditMemory {
     pub packaged_before: BTreeSet<String>,
     /// The last run of the package manager whose edits are known.
     pub package_run: Option<u64>,
-    /// Whether the edits were made while another node ran the service, so that they are no saves.
-    pub are_made_on_spare: bool,
-    /// The edits that return after they were set aside, if the service also fails without them.
-    pub returning: BTreeSet<String>,
+    /// What may happen to the edits.
+    #[serde(flatten)]
+    pub kind: EditKind,
 }
 
 /// Why edits are not in the store.
@@ -166,8 +165,19 @@ impl Edits {
 
     /// Whether some are no saves that wait for their capture.
     pub(super) fn need_a_person(&self, captures: bool) -> bool {
-        let are_saves = captures && !self.memory.are_made_on_spare;
+        let are_saves = captures && !self.are_drafts();
         self.exist() && !(are_saves && self.memory.packaged.is_empty())
+    }
+
+    fn are_drafts(&self) -> bool {
+        self.memory.kind == EditKind::Drafts
+    }
+
+    /// The service runs here. Drafts that could not be set aside stay drafts, so that they are not captured.
+    pub(super) fn note_service(&mut self) {
+        if !self.exist() {
+            self.memory.kind.end_drafts();
+        }
     }
 
     pub(super) fn unpublished(&self) -> Option<&Unpublished> {
@@ -224,7 +234,7 @@ impl Edits {
                 self.note_installed(now, self.exist());
             }
             _ => {
-                self.memory.returning.clear();
+                self.memory.kind.forget_return();
                 self.note_installed(now, true);
             }
         }
@@ -258,7 +268,7 @@ impl Edits {
                 edit,
             });
         }
-        if self.memory.returning.is_empty() {
+        if !self.memory.kind.is_returning() {
             let found = &self.found;
             let is_found = |path: &String| found.binary_search_by(|it| it.edit.path.cmp(path));
             self.memory.packaged.retain(|path| is_found(path).is_ok());
@@ -279,16 +289,17 @@ impl Edits {
 
     /// Whether the steps of a search have replaced all edits.
     pub(super) fn are_replaced(&self) -> bool {
-        !self.exist() && !self.memory.returning.is_empty()
+        !self.exist() && self.memory.kind.is_returning()
     }
 
     /// Only the present edits may return. What the service saves during a search builds on earlier files.
     pub(super) fn expect_search(&mut self) {
-        self.memory.returning.extend(self.paths(|_| true));
+        let paths = self.paths(|_| true);
+        self.memory.kind.expect_return(paths);
     }
 
     pub(super) fn bring_back(&mut self) {
-        if !self.memory.returning.is_empty() {
+        if self.memory.kind.is_returning() {
             self.order = Some(Order::BringBack);
         }
     }
@@ -296,7 +307,7 @@ impl Edits {
     /// What was set aside stays a copy.
     pub(super) fn leave_aside(&mut self) {
         if self.order != Some(Order::SetAside) {
-            self.memory.returning.clear();
+            self.memory.kind.forget_return();
             self.order.take_if(|order| *order == Order::BringBack);
         }
     }
@@ -364,10 +375,16 @@ impl Edits {
 
     fn capture(&mut self, now: Time, role: Role, has_check: bool) -> Option<Task> {
         if !self.exist() {
-            self.memory.are_made_on_spare = matches!(role, Role::Spare { .. });
+            if matches!(role, Role::Spare { .. }) {
+                self.memory.kind = EditKind::Drafts;
+            }
             return None;
         }
         let mut publication = match role {
+            _ if self.are_drafts() => {
+                self.end(Unpublished::NotPushed(self.paths(|_| true)));
+                return None;
+            }
             Role::Saver(publication) => publication,
             Role::Delayed(why) => {
                 self.delay(now, why);
@@ -378,15 +395,14 @@ impl Edits {
                 self.end(Unpublished::Refused(why.to_owned()));
                 return None;
             }
-            Role::Spare { is_held_elsewhere } if !self.memory.are_made_on_spare => {
+            Role::Spare { is_held_elsewhere } => {
                 return self.yield_to_holder(now, is_held_elsewhere);
             }
-            Role::Editor | Role::Spare { .. } => {
+            Role::Editor => {
                 self.end(Unpublished::NotPushed(self.paths(|_| true)));
                 return None;
             }
         };
-        self.memory.are_made_on_spare = false;
         if self.is_package_manager_running {
             self.delay(now, "a package manager is running");
             return None;
@@ -408,7 +424,7 @@ impl Edits {
     fn yield_to_holder(&mut self, now: Time, is_held_elsewhere: bool) -> Option<Task> {
         let saves = self.paths(|found| !self.memory.packaged.contains(&found.edit.path));
         if saves.is_empty() {
-            self.memory.are_made_on_spare = true;
+            self.memory.kind = EditKind::Drafts;
             self.unpublished = self.held_back();
             return None;
         }
@@ -416,7 +432,7 @@ impl Edits {
             self.delay(now, "this node does not run the service");
             return None;
         }
-        self.memory.returning.clear();
+        self.memory.kind.forget_return();
         Some(Task::SetAside(saves))
     }
 

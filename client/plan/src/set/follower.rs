@@ -85,6 +85,13 @@ impl Follower {
             .rejected
             .digest
             .filter(|it| shared.has_gone_back() && versions.newest.digest() == Some(*it));
+        // The holder may know the same files by a later revision, and a spare must not seem to be behind it.
+        if let Some(installed) = &mut versions.installed
+            && self.running.digest == Some(installed.digest)
+            && installed.revision < shared.running
+        {
+            (installed.since, installed.revision) = (shared.running, shared.running);
+        }
         let installed = versions.installed.unwrap_or_default();
         let is_behind = installed.revision < shared.running && versions.is_behind();
         if rejected.is_none() && !is_behind {

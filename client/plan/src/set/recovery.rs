@@ -108,7 +108,7 @@ impl<'a> Suspects<'a> {
 
     /// The changes of several sets may need each other, so that each fails alone.
     fn retry_together(&mut self) {
-        let is_rejected = |set: &Set| matches!(&set.versions.search, Search::Rejected(case, _) if case.symptom == Symptom::Service);
+        let is_rejected = |set: &Set| matches!(&set.versions.search, Search::Returning(case, _) | Search::Rejected(case, _) if case.symptom == Symptom::Service);
         self.others.retain(|set| is_rejected(set));
         if self.any(is_rejected) && !self.others.is_empty() {
             for set in self.sets.iter_mut().chain(&mut self.others) {
@@ -132,7 +132,10 @@ pub(super) fn review(set: &mut Set, clock: &Clock) {
         Search::Searching(case, _)
             if case.symptom > Symptom::Harmless && set.versions.newest.is_staged() => {}
         Search::Searching(..) if set.usage.siblings.are_confirming => {}
-        Search::Searching(case, _) | Search::Confirming(case, _) | Search::Waiting(case, _) => {
+        Search::Searching(case, _)
+        | Search::Confirming(case, _)
+        | Search::Returning(case, _)
+        | Search::Waiting(case, _) => {
             if has_passed(set, clock, case) {
                 set.versions.search.pass(clock.now);
             }
@@ -156,7 +159,7 @@ fn counts(set: &mut Set, clock: &Clock, failure: &Failure) -> bool {
     }
     let is_repeated = set.uptake.note_failure(installed, failure);
     match search {
-        Search::Searching(..) | Search::Confirming(..) => true,
+        _ if search.is_running() => true,
         Search::Waiting(case, _) => case.is_due(clock),
         // A service with failover may also fail because of its edits alone.
         _ if matches!(failure, Failure::Start(_)) => {

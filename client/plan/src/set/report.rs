@@ -128,7 +128,7 @@ fn awaits_verdict(set: &Set) -> bool {
 fn is_undecided(set: &Set) -> bool {
     let versions = &set.versions;
     let is_open = match &versions.search {
-        Search::Searching(case, _) | Search::Confirming(case, _) => {
+        Search::Searching(case, _) | Search::Confirming(case, _) | Search::Returning(case, _) => {
             case.symptom > Symptom::Harmless
         }
         Search::Waiting(case, files) => case.suspect == *files,

@@ -1,12 +1,12 @@
-//! Rule 2: files are rejected only if they fail, earlier files then work, and they fail again.
+//! Rule 2: files are rejected only if they fail and earlier files then work, twice in a row.
 //!
 //! ```text
-//!            failure              earlier files work               newer files fail again
-//! Settled ───────────► Searching ───────────────────► Confirming ─────────────────────────► Rejected
-//!    ▲                   │   ▲                            │
-//!    │     nothing works ▼   │ failure after a pause      │
-//!    ├─────────────────  Waiting                          │
-//!    └───────────────── the newest files work ────────────┘
+//!          failure          earlier files work        newer files fail again          work again
+//! Settled ────────► Searching ──────────────► Confirming ──────────────────► Returning ────────► Rejected
+//!    ▲                │   ▲                       │                              │
+//!    │  nothing works ▼   │ failure after a pause │                              │
+//!    ├──────────────  Waiting ◄───────────────────┼──── earlier files fail ──────┘
+//!    └────────────── the newest files work ───────┘
 //! ```
 //!
 //! A failure in `Rejected` begins a new search. Other files from the store end every search.
@@ -33,6 +33,8 @@ pub enum Search {
     Searching(Case, Digest),
     /// These files get their second try, because the last of the case's states has worked.
     Confirming(Case, Digest),
+    /// The files that have worked get their second try, because all newer ones have failed again.
+    Returning(Case, Digest),
     /// The set stays on these files, because all newer ones have failed twice.
     Rejected(Case, Digest),
     /// Nothing has worked, so the cause is elsewhere. The set waits on these files, which are the newest that are not rejected.
@@ -143,6 +145,7 @@ impl Search {
             Self::Settled => None,
             Self::Searching(case, files)
             | Self::Confirming(case, files)
+            | Self::Returning(case, files)
             | Self::Rejected(case, files)
             | Self::Waiting(case, files) => Some((case, *files)),
         }
@@ -168,7 +171,10 @@ impl Search {
 
     /// Whether files are installed only to see if they work.
     pub(super) fn is_running(&self) -> bool {
-        matches!(self, Self::Searching(..) | Self::Confirming(..))
+        matches!(
+            self,
+            Self::Searching(..) | Self::Confirming(..) | Self::Returning(..)
+        )
     }
 
     /// `states` are the installed files, which have failed, and the kept ones before them. An open case continues.
@@ -200,7 +206,11 @@ impl Search {
         if let Self::Confirming(case, _) = self
             && case.after(next).is_none()
         {
-            *self = case.clone().close(now, next);
+            *self = match case.symptom {
+                // Those attempts never end, so a wrong result does not last.
+                Symptom::Harmless => case.clone().close(now, next),
+                _ => Self::Returning(case.clone(), next),
+            };
         }
         true
     }
@@ -242,7 +252,7 @@ impl Search {
 
     /// No files have worked.
     pub(super) fn wait(&mut self, now: Time, is_timeout: bool) {
-        if let Self::Searching(case, _) = self {
+        if let Self::Searching(case, _) | Self::Returning(case, _) = self {
             case.timeouts += u32::from(is_timeout);
             case.retry.fail(now, SEARCH_BACKOFF);
             *self = Self::Waiting(case.clone(), case.first());
@@ -268,6 +278,7 @@ impl Search {
     pub(super) fn stay(&mut self, now: Time) {
         if let Self::Searching(case, files)
         | Self::Confirming(case, files)
+        | Self::Returning(case, files)
         | Self::Waiting(case, files) = self
         {
             *self = case.clone().close(now, *files);
@@ -276,7 +287,10 @@ impl Search {
 
     /// Ends the search without a result, because the service has left this node.
     pub(super) fn abandon(&mut self, now: Time) {
-        if let Self::Searching(case, _) | Self::Confirming(case, _) | Self::Waiting(case, _) = self
+        if let Self::Searching(case, _)
+        | Self::Confirming(case, _)
+        | Self::Returning(case, _)
+        | Self::Waiting(case, _) = self
         {
             *self = case.clone().close(now, case.first());
         }
@@ -301,7 +315,7 @@ impl Search {
 
     /// Gives rejected files another try. After a failure of the service, that is the one together with other sets.
     pub(super) fn retry(&mut self) {
-        if let Self::Rejected(case, instead) = self {
+        if let Self::Returning(case, instead) | Self::Rejected(case, instead) = self {
             case.states = vec![case.suspect, *instead];
             case.was_tried_together = case.symptom == Symptom::Service;
             *self = Self::Confirming(case.clone(), case.suspect);

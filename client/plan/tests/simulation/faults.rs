@@ -65,6 +65,37 @@ pub(crate) fn lose_database(world: &mut World, _: usize) {
     });
 }
 
+/// An outage with one break, at the worst moment: when the service starts with earlier files.
+pub(crate) fn flap_database(world: &mut World, node: usize) {
+    world.database = Database::Down;
+    world.has_break = true;
+    world.note("world", "the database is Down, with a break");
+    world.oracle.faults += 1;
+    kill_service(world, node);
+    world.after(LONGEST / 2, |world| world.has_break = false);
+    world.after(LONGEST, |world| {
+        world.note("world", "the database is back");
+        world.oracle.faults -= 1;
+        world.oracle.note_disturbance(world.now);
+        world.database = Database::Up;
+        world.after(seconds(120.0), start_units);
+    });
+}
+
+/// The break lasts until the next start on that node.
+pub(crate) fn note_start(world: &mut World, node: usize) {
+    if world.break_for.take_if(|it| *it == node).is_some() && world.oracle.faults > 0 {
+        world.note("world", "the break is over");
+        world.database = Database::Down;
+    }
+    let is_earlier = world.nodes[node].record.manifest().tree != world.cluster.newest().1.tree;
+    if is_earlier && std::mem::take(&mut world.has_break) {
+        world.note("world", "the database is back for a moment");
+        world.database = Database::Up;
+        world.break_for = Some(node);
+    }
+}
+
 pub(crate) fn boot_without_database(world: &mut World, node: usize) {
     lose_database(world, node);
     lose_power(world, node);

@@ -35,6 +35,8 @@ pub(crate) enum Flaw {
     Hang,
     /// Only an upgraded package can read it, and that can read no other `main`.
     NewFormat,
+    /// The service is healthy, but listens only on loopback.
+    Loopback,
 }
 
 /// What the store has.

@@ -5,14 +5,16 @@ use std::{collections::VecDeque, sync::Arc};
 use holdfast_model::service::{self as record, Agent, Readiness, Step};
 use holdfast_plan::{
     Time,
-    service::{Effect, Event, Process, Report, View},
+    service::{Effect, Event, Observation, Process, Report, View},
 };
 use holdfast_proto::LeaseId;
 
 use crate::{
     cluster,
+    files::{Flaw, has},
     process::{self, State},
     properties,
+    setup::PORT,
     setup::{LEASE, SERVICES},
     world::{NAMES, Package, World, seconds},
 };
@@ -190,17 +192,13 @@ pub(crate) fn execute(world: &mut World, node: usize, service: usize, effect: Ef
         Effect::Start { lease, token } => start(world, node, service, lease, token),
         Effect::Stop(_) => stop(world, node, service),
         Effect::Check(number) => world.after_on(node, seconds(0.005), move |world| {
-            let result = process::health(world, node, service);
-            let has_lost_link = false;
-            world.tell_service(
-                node,
-                service,
-                Event::Checked {
-                    number,
-                    result,
-                    has_lost_link,
-                },
-            );
+            let tree = &world.nodes[node].processes[service].loaded;
+            let ports = (!has(tree, Flaw::Loopback)).then_some(PORT);
+            let observation = match process::health(world, node, service) {
+                Ok(()) => Observation::Healthy(Some(ports.into_iter().collect())),
+                Err(why) => Observation::Unhealthy(why),
+            };
+            world.tell_service(node, service, Event::Checked(number, observation));
         }),
         Effect::Record(event) => {
             world.nodes[node].candidacies[service]

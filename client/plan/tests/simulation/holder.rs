@@ -7,7 +7,7 @@ use crate::{
     cluster, faults,
     files::{Flaw, SITE, STATE},
     process::{self, Database},
-    setup::{Check, Setup},
+    setup::{Check, PORT, Setup},
     story::{Story, failover},
     world::{Package, seconds},
 };
@@ -227,4 +227,27 @@ fn an_edit_just_after_a_move_waits_for_a_push() {
     let edit = story.wait(1.0).world.content(Flaw::None);
     story.world.write(0, SITE, Some(edit));
     assert_eq!(story.wait(100.0).disks(), [4, 2, 2]);
+}
+
+#[test]
+fn a_trial_fails_if_no_port_serves_the_address_any_more() {
+    let mut story = Story::begin(failover());
+    let manifest = story.draft(Flaw::Loopback);
+    crate::actions::begin_trial(&mut story.world, manifest);
+    assert_eq!(story.wait(200.0).disks(), [2; 3]);
+    // Without a trial, that is what the operator wants.
+    assert_eq!(story.push(Flaw::Loopback).wait(60.0).disks(), [5; 3]);
+    assert!(story.world.cluster.services[0].state.ports.is_empty());
+}
+
+#[test]
+fn a_spare_whose_port_is_taken_is_only_the_last_resort() {
+    let mut story = Story::begin(failover());
+    story.world.tell_service(1, 0, Event::TakenPort(Some(PORT)));
+    let record = &story.wait(1.0).world.cluster.services[0];
+    assert!(record.obstacle("n2").unwrap().contains("8000/tcp"));
+    for (holder, next) in [(0, "n3:2"), (2, "n2:2")] {
+        story.world.tell_service(holder, 0, Event::Shutdown);
+        assert_eq!(story.wait(5.0).starts(), next);
+    }
 }

@@ -22,6 +22,8 @@ use crate::{
 pub(crate) enum Mishap {
     /// An outage of the database, perhaps with a boot. Or one failed start, or a kill at any moment.
     Single,
+    /// An outage of the database with a short break.
+    Flap,
     /// Kills of a service that has long been healthy, or has just got a change.
     RareKills,
 }
@@ -45,6 +47,8 @@ pub(crate) fn plan(world: &mut World, mishap: Mishap) -> Time {
     if mishap == Mishap::RareKills {
         steps.push((actions::good_push, 100.0));
         steps.extend([(faults::kill_service as Action, 700.0); 2]);
+    } else if mishap == Mishap::Flap {
+        steps.push((faults::flap_database, 30.0));
     } else {
         let position = world.random.random_range(1..=steps.len());
         steps.insert(

@@ -12,6 +12,7 @@ mod actions;
 mod certificate;
 mod cluster;
 mod crashes;
+mod drafts;
 mod edits;
 mod examples;
 mod faults;

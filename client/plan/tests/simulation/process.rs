@@ -3,7 +3,7 @@
 use holdfast_plan::{Time, set};
 
 use crate::{
-    faults,
+    drafts, faults,
     files::{Content, Flaw, MAIN, STATE, Tree, has, show},
     guard,
     setup::{Reload, SERVICES},
@@ -112,6 +112,8 @@ fn launch(world: &mut World, node: usize, service: usize) {
         ),
     );
     world.oracle.note_activity(now);
+    faults::note_start(world, node);
+    drafts::check_start(world, node);
     let is_unlucky = std::mem::take(&mut world.nodes[node].fails_next_start);
     if is_unlucky {
         world.oracle.note_disturbance(now);

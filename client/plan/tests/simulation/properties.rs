@@ -37,6 +37,8 @@ pub(crate) struct Oracle {
     pub(crate) origins: Vec<(Content, Option<Content>)>,
     /// The node, the files and the certificate of each start.
     pub(crate) starts: Vec<(usize, Tree, Content)>,
+    /// What people have written on spares, and never push.
+    pub(crate) drafts: Vec<Content>,
     contents: u32,
     /// Those that nobody has replaced on purpose.
     saves: Vec<Content>,

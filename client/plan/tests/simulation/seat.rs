@@ -6,7 +6,7 @@ use std::sync::Arc;
 use holdfast_model::service::{Agent, Event as Change, Holder, Readiness, Service, Step};
 use holdfast_plan::{
     Time,
-    service::{Effect, Event, Process, Rules, View},
+    service::{Effect, Event, Observation, Process, Rules, View},
 };
 use holdfast_proto::{LeaseId, Timestamp};
 
@@ -82,11 +82,12 @@ impl Seat {
             Effect::Refresh => self.view(now),
             Effect::Start { .. } => Event::Process(Process::Running),
             Effect::Stop(_) => Event::Stopped,
-            Effect::Check(number) => Event::Checked {
-                number: *number,
-                result: self.health.clone(),
-                has_lost_link: false,
-            },
+            Effect::Check(number) => Event::Checked(
+                *number,
+                self.health
+                    .clone()
+                    .map_or_else(Observation::Unhealthy, |()| Observation::Healthy(None)),
+            ),
             Effect::Record(Change::Holder(token, Step::Released(_))) => {
                 self.record.holder = Some(holder(2, token + 1));
                 Event::Released

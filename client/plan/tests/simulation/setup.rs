@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use holdfast_model::service::Port;
 use holdfast_plan::{Planner, service, set};
 use holdfast_proto::Backoff;
 use rand::{RngExt as _, rngs::SmallRng, seq::IndexedRandom as _};
@@ -146,3 +147,4 @@ pub(crate) const SET: &str = "shop";
 pub(crate) const SERVICES: [&str; 2] = ["shop", "till"];
 pub(crate) const LEASE: Duration = Duration::from_secs(6);
 const HEALTH_INTERVAL: Duration = Duration::from_secs(15);
+pub(crate) const PORT: Port = Port::Tcp(8000);

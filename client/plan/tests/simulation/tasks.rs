@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use holdfast_plan::set::{
-    Built, Digest, Edit, Effect, Event, Files, Inspection, Label, Load, Memory, Offer, Opened,
-    Origin, Outcome, Packages, Publication, Purpose, SLOTS, Search, Slot, Source, Stored, Task,
-    Written,
+    Built, Digest, Edit, EditKind, Effect, Event, Files, Inspection, Label, Load, Memory, Offer,
+    Opened, Origin, Outcome, Packages, Publication, Purpose, SLOTS, Search, Slot, Source, Stored,
+    Task, Written,
 };
 
 use crate::{
@@ -65,9 +65,11 @@ impl Record {
     }
 
     fn save(&mut self, memory: Memory) {
-        let returning = &memory.edits.returning;
-        self.aside
-            .retain(|(path, _)| returning.contains(PATHS[*path]));
+        let kind = &memory.edits.kind;
+        self.aside.retain(|(path, _)| kind.returns(PATHS[*path]));
+        if self.memory.edits.kind == EditKind::Drafts && *kind != EditKind::Drafts {
+            self.replaced = None;
+        }
         if let Load::Done(evidence) = memory.load {
             self.restart = self.manifest().restart;
             if evidence.is_acceptance() {

@@ -12,6 +12,7 @@ use rand::{SeedableRng as _, rngs::SmallRng};
 use crate::{
     actions, certificate,
     cluster::Cluster,
+    drafts,
     files::{Content, Flaw, Manifest, Tree},
     guard::{self, Candidacy},
     innocent::{self, Mishap},
@@ -28,6 +29,9 @@ pub(crate) struct World {
     pub(crate) random: SmallRng,
     pub(crate) setup: Setup,
     pub(crate) database: Database,
+    /// Whether the outage of the database has yet to have its break, and the node for which that has begun.
+    pub(crate) has_break: bool,
+    pub(crate) break_for: Option<usize>,
     /// Each certificate with the revision that wrote it.
     pub(crate) certificates: Vec<(u64, Content)>,
     pub(crate) cluster: Cluster,
@@ -108,6 +112,8 @@ impl World {
             cluster: Cluster::new(&setup, first),
             setup,
             database: Database::Up,
+            has_break: false,
+            break_for: None,
             certificates: vec![(1, certificate::FIRST)],
             nodes: [(); 3].map(|()| Node {
                 disk: first,
@@ -135,7 +141,9 @@ impl World {
         self.begin();
         let end = match self.seed % 10 {
             0 => innocent::plan(&mut self, Mishap::RareKills),
-            1..=3 => innocent::plan(&mut self, Mishap::Single),
+            1 => innocent::plan(&mut self, Mishap::Flap),
+            2 if self.setup.has_failover && self.setup.is_app() => drafts::plan(&mut self),
+            2 | 3 => innocent::plan(&mut self, Mishap::Single),
             _ => actions::plan(&mut self),
         };
         properties::watch(&mut self);

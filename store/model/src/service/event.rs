@@ -1,10 +1,10 @@
 //! What can happen to a service, and the transaction for it.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use holdfast_proto::{LeaseId, Value, limits};
 
-use super::{Activity, Maintenance, Move, Phase, Running, Service, ServiceState, Stage};
+use super::{Activity, Maintenance, Move, Phase, Port, Running, Service, ServiceState, Stage};
 use crate::{
     format,
     record::{Violation, require},
@@ -66,6 +66,8 @@ pub enum Step {
     Uses(String, Running),
     /// It has failed with this revision of a set, and is healthy with the last good one.
     Rejected(String, u64),
+    /// It serves its addresses on these ports.
+    Listens(BTreeSet<Port>),
     /// It has failed for this reason, and stays here.
     Failing(String),
     /// It has failed too often, and stays here only because there is no heir.
@@ -337,6 +339,7 @@ impl Service {
             Step::Worked { .. }
                 | Step::Uses(..)
                 | Step::Rejected(..)
+                | Step::Listens(_)
                 | Step::Stable
                 | Step::Staying
                 | Step::Released(_)
@@ -379,6 +382,10 @@ impl Service {
                 format!(
                     "failed on {node} with revision {revision} of {set}, and uses the last good one"
                 )
+            }
+            Step::Listens(ports) => {
+                state.ports = ports.clone();
+                format!("serves its address on {} port(s) on {node}", ports.len())
             }
             Step::Failing(why) | Step::GivingUp(why) => {
                 (state.phase, state.problem) = (Phase::Failing, Some(shorten(why)));

@@ -1,7 +1,7 @@
 //! Reads the rejection and the edits that are set aside from the record of an earlier release. Its kept files need no migration,
 //! and none counts as proven.
 
-use holdfast_plan::set::{Case, Digest, Search, Symptom};
+use holdfast_plan::set::{Case, Digest, EditKind, Search, Symptom};
 use serde::Deserialize;
 
 use super::Record;
@@ -41,8 +41,8 @@ struct Rejection {
 /// `record` was read from `text`. If the agent had not gone back yet, the next failure begins a search.
 pub(super) fn migrate(mut record: Record, text: &[u8]) -> Record {
     let released: Released = serde_json::from_slice(text).unwrap_or_default();
-    if released.memory.edits.are_aside {
-        record.memory.edits.returning = record.aside.keys().cloned().collect();
+    if released.memory.edits.are_aside && !record.aside.is_empty() {
+        record.memory.edits.kind = EditKind::Returning(record.aside.keys().cloned().collect());
     }
     let installed = record
         .installed
@@ -80,7 +80,7 @@ mod tests {
                 json!({ "format": 1, "serial": 3, "aside": { "/etc/a": null }, "memory": memory })
                     .to_string();
             let memory = migrate(serde_json::from_str(&text).unwrap(), text.as_bytes()).memory;
-            assert_eq!(memory.edits.returning.contains("/etc/a"), are_aside);
+            assert_eq!(memory.edits.kind.returns("/etc/a"), are_aside);
         }
     }
 

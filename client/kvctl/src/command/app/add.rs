@@ -64,6 +64,9 @@ impl Add {
         if !self.options.reuse_address {
             change.check_addresses_are_free(&definition).await?;
         }
+        if !self.no_attach && self.setup.machine.uses_units() {
+            change.check_units_are_free(&definition).await?;
+        }
         change.store(session, &definition, &self.setup).await?;
         if self.setup.dry_run {
             return attach::report(session, json!({ "app": name, "dry_run": true }));

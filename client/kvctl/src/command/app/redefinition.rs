@@ -145,6 +145,44 @@ impl<'a> Redefinition<'a> {
         Ok(())
     }
 
+    /// A node that was detached from an app with failover would run the service a second time.
+    pub(super) async fn check_units_are_free(
+        &self,
+        definition: &Definition,
+    ) -> Result<(), CommandError> {
+        let (client, name) = (self.app.client(), self.app.name());
+        let is_new = |unit: &&str| {
+            self.earlier
+                .iter()
+                .flat_map(Definition::units)
+                .all(|it| it != *unit)
+        };
+        for other in App::names(client).await?.iter().filter(|it| *it != name) {
+            let stored = client.get(other.definition_key()).await?;
+            let theirs = stored.and_then(|it| Definition::read(it.value()).ok());
+            let is_theirs = |unit: &&str| {
+                theirs
+                    .iter()
+                    .flat_map(Definition::units)
+                    .any(|it| it == *unit)
+            };
+            let Some(unit) = definition.units().filter(is_new).find(is_theirs) else {
+                continue;
+            };
+            let services = client.services().list().await?;
+            let service = services
+                .iter()
+                .find(|it| it.name.as_str() == other.as_str());
+            if let Some(node) = service.and_then(|it| it.active()) {
+                return Err(CommandError::usage(format!(
+                    "{unit} belongs to the app {other}, which runs on {node}; nothing was stored. To join it, use `kvctl app \
+                     attach {other}`. For a separate service, add --no-attach, and then use `kvctl app attach {name}`"
+                )));
+            }
+        }
+        Ok(())
+    }
+
     fn confirm_removals(
         &self,
         session: &Session,
