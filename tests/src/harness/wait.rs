@@ -40,7 +40,10 @@ pub async fn until_true(
 /// Waits until the leader of a new cluster has raised its version to that of this build.
 pub async fn until_upgraded(cluster: &super::Cluster) -> anyhow::Result<()> {
     let client = cluster.client().await?;
-    let is_upgraded = || async { (client.cluster().info().await.ok()?.version >= 3).then_some(()) };
+    let is_upgraded = || async {
+        (client.cluster().info().await.ok()?.version >= holdfast_core::COMMANDS_VERSION)
+            .then_some(())
+    };
     until("the cluster version", Duration::from_secs(60), is_upgraded).await
 }
 

@@ -84,8 +84,9 @@ async fn build_example(name: &str) -> PathBuf {
 
 /// Builds and tests a program with the dependencies of a guide, and returns the program.
 async fn build_project(name: &str, main: &str) -> PathBuf {
-    let source = format!(r#"git = "file://{}""#, page::root().display());
-    let dependencies = code_blocks(name, "toml")[0].replace(r#"git = "URL""#, &source);
+    let source = format!(r#"git = "file://{}", rev = "HEAD""#, page::root().display());
+    let dependencies =
+        code_blocks(name, "toml")[0].replace(r#"git = "URL", rev = "COMMIT""#, &source);
     let manifest = format!("[package]\nname = \"{name}\"\nedition = \"2024\"\n\n{dependencies}\n");
 
     let project = Folder::new().unwrap();

@@ -139,7 +139,7 @@ async fn is_help_desk(console: &Console, listable: &Ranges) -> Result<bool, Comm
 const SECTIONS: [(&str, &str, Needs); 11] = [
     ("apps", "Apps", Needs::Reading(&[AppName::FOLDER, service::FOLDER])),
     ("overview", "Overview", Needs::Nothing),
-    ("parameters", "Parameters", Needs::OwnKeys),
+    ("parameters", "Settings", Needs::OwnKeys),
     ("changes", "Changes", Needs::Reading(&[ProposedChange::PREFIX, Rollout::PREFIX])),
     ("secrets", "Secrets", Needs::OwnKeys),
     ("escrow", "Escrow", Needs::Listing(escrow::FOLDER)),

@@ -259,7 +259,7 @@ async fn forbidden_actions_are_neither_offered_nor_possible() {
     }
     assert_eq!(
         navigation(&subject),
-        "Overview Parameters Secrets Fleet Access"
+        "Overview Settings Secrets Fleet Access"
     );
     owner_of_one_app_gets_only_pages_that_work(&subject).await;
     finding_of_a_service_links_to_apps(&subject).await;

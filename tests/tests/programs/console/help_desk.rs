@@ -27,7 +27,7 @@ async fn a_key_is_found_and_revealed_with_a_narrow_role_and_appears_in_both_repo
 
     let rules = "--allow list,reveal+reason:escrow/ --deny list:escrow/vip/";
     let _desk = subject.switch_to("desk", rules).await;
-    browser.follow("Parameters");
+    browser.follow("Settings");
     browser.expect("td", "escrow/");
     browser.follow("Secrets");
     browser.expect("td", "escrow/pc-17/disk/7F3A-11");

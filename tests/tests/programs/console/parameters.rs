@@ -44,7 +44,7 @@ async fn edit_is_validated_reviewed_and_refused_after_a_concurrent_change() {
     browser.expect("del", "45");
     browser.expect("ins", "130");
     browser.check_layout("compare");
-    browser.follow("Back to the parameter");
+    browser.follow("Back to the setting");
     browser.follow("Roll back");
     subject.kvctl("put shop/timeout@role:web 60").await;
     subject.kvctl("put shop/timeout@node:db7 90").await;
@@ -81,7 +81,7 @@ async fn any_key_and_value_is_escaped_and_passes_the_editor_unchanged() {
         ..PutOptions::default()
     };
     client.put_with(&key, HTML, options).await.unwrap();
-    browser.follow("Parameters");
+    browser.follow("Settings");
     browser.fill("search", HTML);
     browser.follow("Search");
     browser.expect("td code", HTML);

@@ -33,7 +33,7 @@ async fn many_keys_are_paged_and_searched() {
         eprintln!("{keys} keys, {what}: {time} ms, {memory} MiB");
     };
 
-    browser.follow("Parameters");
+    browser.follow("Settings");
     browser.expect("td", "many0");
     report("root");
     assert_eq!(browser.count("tbody tr"), 2);
@@ -43,7 +43,7 @@ async fn many_keys_are_paged_and_searched() {
     browser.follow("Next page");
     browser.expect("tr:first-child", "0000100");
 
-    browser.follow("Parameters");
+    browser.follow("Settings");
     browser.press(&format!("/needle{ENTER}"));
     browser.wait("location.search.includes('needle')");
     browser.expect("td", "a Needle");

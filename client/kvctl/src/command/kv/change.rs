@@ -68,7 +68,7 @@ struct Approve {
     #[command(flatten)]
     pace: Pace,
 
-    /// Write also what a running service does not accept. The history says so
+    /// Write even if the schema of a running service refuses it. The history records that
     #[arg(long)]
     force: bool,
 }

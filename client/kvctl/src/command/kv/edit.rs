@@ -37,7 +37,7 @@ pub(crate) struct Edit {
     )]
     note: String,
 
-    /// Write also what a running service does not accept. The history says so
+    /// Write even if the schema of a running service refuses it. The history records that
     #[arg(long)]
     force: bool,
 }

@@ -85,7 +85,7 @@ pub(crate) struct Import {
     #[arg(long, value_name = "TEXT")]
     pub(crate) note: Option<String>,
 
-    /// Write also what a running service does not accept. The history says so
+    /// Write even if the schema of a running service refuses it. The history records that
     #[arg(long)]
     pub(crate) force: bool,
 

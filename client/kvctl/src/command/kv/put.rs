@@ -62,7 +62,7 @@ pub(crate) struct Put {
     #[arg(long)]
     replace_secret: bool,
 
-    /// Write also what a running service does not accept. The history says so
+    /// Write even if the schema of a running service refuses it. The history records that
     #[arg(long)]
     force: bool,
 }
@@ -145,8 +145,8 @@ impl Put {
             .map(|found| found.value().kind())
             .filter(|kind| *kind != ValueKind::Sealed);
         value::parse(raw, kind).map_err(|error| match kind {
-            Some(kind) if kind != ValueKind::Text => error.context(format_args!(
-                "{} has the type {kind}, which --type changes; nothing was written",
+            Some(kind) if kind != ValueKind::Text => CommandError::usage(format!(
+"{error}; nothing was written. {} has the type {kind}; correct the value, or change the type with --type",
                 self.key
             )),
             _ => error,

@@ -11,7 +11,7 @@ use crate::{
         pages::{Outcome, secrets},
         request::Request,
         state::Console,
-        view::{Tone, select, table},
+        view::{Tone, table},
     },
     convert::text::size,
     error::CommandError,
@@ -31,8 +31,6 @@ pub(super) async fn show(
             Tone::Neutral.message("Your roles do not allow revealing the files of this app.")
         );
     }
-    let change = |pair: &[Entry]| format!("{CHANGES} {} to {}", pair[1].modified, pair[0].modified);
-    let mut choices = Vec::from_iter(revisions.windows(2).map(change));
     // A rule may need a reason, which only the form has.
     let manifest = app.files().await.map(|it| it.manifest);
     let rows = html! {
@@ -45,19 +43,19 @@ pub(super) async fn show(
             tr { (cells([path.clone(), content, format!("{:04o}", entry.mode), format!("{}:{}", entry.user, entry.group)])) }
         }
     };
-    choices.extend(
-        manifest
-            .iter()
-            .flat_map(|it| it.files())
-            .map(|(path, ..)| path.to_owned()),
-    );
-    let choice = select(
-        "Show",
-        "what",
-        None,
-        &Vec::from_iter(choices.iter().map(String::as_str)),
-        "",
-    );
+    let choice = html! {
+        label {
+            "Show"
+            select name="what" {
+                @for [new, old] in revisions.array_windows() {
+                    option value={ (old.modified) ".." (new.modified) } {
+                        "Changes from revision " (old.modified) " to " (new.modified)
+                    }
+                }
+                @for (path, ..) in manifest.iter().flat_map(|it| it.files()) { option value=(path) { (path) } }
+            }
+        }
+    };
     let problem = manifest
         .err()
         .map(|error| error.to_string())
@@ -76,9 +74,7 @@ pub(in crate::console) async fn reveal(console: &Console, request: &Request) -> 
     );
     let what = request.text("what");
     let revision = |text: &str| Revision::new(text.trim().parse().ok()?);
-    let range = what
-        .strip_prefix(CHANGES)
-        .and_then(|range| range.split_once(" to "));
+    let range = what.split_once("..");
     if let Some((Some(from), to)) = range.map(|(from, to)| (revision(from), revision(to))) {
         let differences = diff::between(&app, from, to, true).await?;
         let text: String = differences
@@ -95,5 +91,3 @@ pub(in crate::console) async fn reveal(console: &Console, request: &Request) -> 
         content.ok_or_else(|| CommandError::usage("the app has no such file; reload the page"))?;
     Ok(secrets::plaintext(&content))
 }
-
-const CHANGES: &str = "Changes from revision";

@@ -176,7 +176,7 @@ fn new_key(key: &str, draft: &Draft, cancel: &Link, error: Option<CommandError>)
         }
     };
     let form = draft.editor(&Link::to("parameters-review"), cancel, above);
-    Reply::with_status(status(error.as_ref()), "New parameter", form)
+    Reply::with_status(status(error.as_ref()), "New setting", form)
 }
 
 fn status(error: Option<&CommandError>) -> StatusCode {

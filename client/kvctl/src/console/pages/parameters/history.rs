@@ -83,7 +83,7 @@ pub(in crate::console::pages) async fn compare(console: &Console, request: &Requ
         } @else {
             (diff(from.value.as_ref(), to.value.as_ref()))
         }
-        a.button href=(Link::key("parameters-key", &key)) { "Back to the parameter" }
+        a.button href=(Link::key("parameters-key", &key)) { "Back to the setting" }
     };
     Ok(Reply::page(
         format!("Compare {}", keys::name(key.as_bytes())),

@@ -63,13 +63,13 @@ pub(in crate::console::pages) async fn show(console: &Console, request: &Request
             (keys::breadcrumbs("parameters", prefix))
             @if may_write {
                 @if may_import { a.button href=(request.link("parameters-import", &["prefix"])) { "Import a file" } }
-                a.button.primary href=(request.link("parameters-new", &["prefix"])) { "New parameter" }
+                a.button.primary href=(request.link("parameters-new", &["prefix"])) { "New setting" }
             }
         }
         (keys::search_form("parameters", request, if values { "Key or value" } else { "Key" }))
         (listing)
     };
-    Ok(Reply::page("Parameters", content))
+    Ok(Reply::page("Settings", content))
 }
 
 /// Whether all keys fit into one short list, which says more than their folders.
