@@ -447,7 +447,7 @@ async fn a_planned_ca_replacement_waits_for_clients_and_unavailable_nodes() {
     denied.fails(1, &["admin:members"]);
     cluster.kill(2);
     let away = kvctl(&context, &["ca", "replace", "--yes"]).await;
-    away.fails(1, &["n3 does not respond", "nothing was written"]);
+    away.fails(1, &["n3 does not respond", "not applied"]);
     let unchanged = kvctl_json(&context, &["ca", "show"]).await;
     assert!(unchanged["rotation"].is_null(), "{unchanged}");
     cluster.run(2).unwrap();
