@@ -137,6 +137,8 @@ pub(crate) async fn ended_unseen(
     health: Option<&HealthSettings>,
     is_healthy: bool,
 ) -> Option<String> {
+    // The state of the unit is no evidence for itself.
+    let has_check = health.is_some_and(|it| it.unit().is_none());
     for unit in units.iter().filter(|it| !is_socket(it)) {
         let state = Properties::state_of(unit).await.ok()?;
         if state.get("ActiveState") != "active" || state.get("Type") == "oneshot" {
@@ -144,15 +146,16 @@ pub(crate) async fn ended_unseen(
         }
         let mut inhabited = INHABITED.lock();
         if state.has_processes() {
-            inhabited.insert((*unit).to_owned());
+            // A main process may only launch a service that runs elsewhere, as in a container.
+            if state.get("MainPID") == "0" && (is_healthy || !has_check) {
+                inhabited.insert((*unit).to_owned());
+            }
             continue;
         }
         // `kvctl app add` has seen the processes of such a unit.
         let mut listening = health.iter().flat_map(|it| it.listening.iter().flatten());
         let had_processes = inhabited.contains(*unit) || listening.any(|it| it == unit);
-        // The state of the unit is no evidence for itself.
-        let is_vouched_for = is_healthy && health.is_some_and(|it| it.unit().is_none());
-        if had_processes && !is_vouched_for {
+        if had_processes && !(has_check && is_healthy) {
             return Some(format!("{unit} has no processes any more"));
         }
     }
@@ -217,7 +220,7 @@ pub(super) fn unless_packaging(state: Unit) -> Unit {
     }
 }
 
-/// The units that this agent has seen active with processes.
+/// The units that this agent has seen working with processes that systemd does not watch.
 static INHABITED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 /// Most services say that they run before they have read their settings.
 const MIN_RUNNING_TIME: Duration = Duration::from_secs(1);

@@ -11,30 +11,45 @@ use holdfast_model::service::Port;
 use super::Properties;
 use crate::settings::ServiceSettings;
 
-/// Those of its own processes. `None` if this machine cannot tell.
+/// Those of its units that no other program shares. `None` if this machine cannot tell.
 pub(super) async fn served(service: &ServiceSettings) -> Option<BTreeSet<Port>> {
     if service.addresses.is_empty() {
         return Some(BTreeSet::new());
     }
     let mut all = Vec::new();
-    for group in control_groups(service).await? {
-        all.extend(listeners(&group).ok()?);
+    for unit in service.units() {
+        let state = Properties::state_of(unit).await.ok()?;
+        all.extend(listeners(state.get("ControlGroup")).ok()?);
+        if is_socket(unit) {
+            // It is shown as "0.0.0.0:80 (Stream)".
+            let is_own = |it: &Listener| state.get("Listen").contains(&format!("{} (", it.address));
+            all.extend(listeners(SYSTEMD).ok()?.into_iter().filter(is_own));
+        }
     }
-    Some(serving(service, all).into_iter().take(MAX_PORTS).collect())
+    let ports = serving(service, all);
+    let of_udp = ports.iter().filter(|it| matches!(it, Port::Udp(_)));
+    let shared = taken(service, &of_udp.copied().collect())
+        .await
+        .unwrap_or_default();
+    Some(ports.difference(&shared).copied().take(MAX_PORTS).collect())
 }
 
-/// One of `ports` that another program has, on the wildcard or on an address of the service.
-pub(super) async fn taken(service: &ServiceSettings, ports: &BTreeSet<Port>) -> Option<Port> {
-    let outside = |groups: &[String]| {
-        let others = serving(service, listeners_outside(groups).ok()?);
-        others.intersection(ports).next().copied()
-    };
+/// Those of `ports` that another program has, on the wildcard or on an address of the service.
+pub(super) async fn taken(
+    service: &ServiceSettings,
+    ports: &BTreeSet<Port>,
+) -> Option<BTreeSet<Port>> {
+    let outside =
+        |groups: &[String]| Some(&serving(service, listeners_outside(groups).ok()?) & ports);
     // The question for the groups starts programs, and most often nobody has such a port.
-    ports.first().and_then(|_| outside(&[]))?;
-    let mut own = control_groups(service).await?;
-    // The sockets of such a unit belong to systemd itself.
-    if service.units().into_iter().any(is_socket) {
-        own.push("init.scope".to_owned());
+    if ports.is_empty() || outside(&[])?.is_empty() {
+        return None;
+    }
+    let mut own = Vec::new();
+    for unit in service.units() {
+        let state = Properties::state_of(unit).await.ok()?;
+        own.push(state.get("ControlGroup").to_owned());
+        own.extend(is_socket(unit).then(|| SYSTEMD.to_owned()));
     }
     outside(&own)
 }
@@ -53,14 +68,7 @@ fn serving(service: &ServiceSettings, listeners: Vec<Listener>) -> BTreeSet<Port
         .collect()
 }
 
-async fn control_groups(service: &ServiceSettings) -> Option<Vec<String>> {
-    let mut groups = Vec::new();
-    for unit in service.units() {
-        let state = Properties::state_of(unit).await.ok()?;
-        groups.push(state.get("ControlGroup").to_owned());
-    }
-    Some(groups)
-}
-
+/// The control group to which the sockets of socket units belong.
+const SYSTEMD: &str = "init.scope";
 /// Bounds the record of the service.
 const MAX_PORTS: usize = 32;

@@ -67,7 +67,9 @@ impl Session<'_> {
             let taken = if self.candidate.is_active() {
                 None
             } else {
-                ports::taken(settings, &ports).await
+                ports::taken(settings, &ports)
+                    .await
+                    .and_then(|it| it.first().copied())
             };
             link.tell(Event::TakenPort(taken));
             sleep(PORT_INTERVAL).await;

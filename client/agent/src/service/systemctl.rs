@@ -73,7 +73,7 @@ pub(crate) async fn systemctl(arguments: &[&str]) -> Result<String, SystemctlErr
 
 /// The last state of each unit, and when it was asked for.
 static STATES: Mutex<BTreeMap<String, (Arc<Properties>, Instant)>> = Mutex::new(BTreeMap::new());
-const STATE: &str = "LoadState,ActiveState,SubState,Job,Result,NRestarts,MainPID,ControlGroup,TasksCurrent,Type,\
+const STATE: &str = "LoadState,ActiveState,SubState,Job,Result,NRestarts,MainPID,ControlGroup,TasksCurrent,Type,Listen,\
     ExecMainStartTimestampMonotonic,ExecMainExitTimestampMonotonic,ActiveExitTimestampMonotonic,\
     InactiveExitTimestampMonotonic";
 const MAX_AGE: Duration = Duration::from_secs(30);

@@ -173,10 +173,11 @@ impl Edits {
         self.memory.kind == EditKind::Drafts
     }
 
-    /// The service runs here. Drafts that could not be set aside stay drafts, so that they are not captured.
+    /// The service runs here. Drafts that could not be set aside wait for a push, as the edits of a package manager do.
     pub(super) fn note_service(&mut self) {
-        if !self.exist() {
-            self.memory.kind.end_drafts();
+        if self.are_drafts() {
+            self.memory.packaged.extend(self.paths(|_| true));
+            self.memory.kind = EditKind::Own;
         }
     }
 

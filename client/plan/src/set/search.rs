@@ -34,6 +34,9 @@ pub enum Search {
     /// These files get their second try, because the last of the case's states has worked.
     Confirming(Case, Digest),
     /// The files that have worked get their second try, because all newer ones have failed again.
+    ///
+    /// Earlier releases must be able to read the record, so an agent that starts in this state repeats both second tries.
+    #[serde(rename(serialize = "searching"))]
     Returning(Case, Digest),
     /// The set stays on these files, because all newer ones have failed twice.
     Rejected(Case, Digest),

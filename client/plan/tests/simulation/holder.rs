@@ -251,3 +251,17 @@ fn a_spare_whose_port_is_taken_is_only_the_last_resort() {
         assert_eq!(story.wait(5.0).starts(), next);
     }
 }
+
+#[test]
+fn a_draft_that_cannot_be_set_aside_is_not_captured_and_holds_back_no_save() {
+    let mut story = Story::begin(failover());
+    story.world.nodes[2].agent = None;
+    let draft = story.world.content(Flaw::None);
+    story.world.write(1, STATE, Some(draft));
+    story.wait(20.0).world.nodes[1].is_full = true;
+    story.world.tell_service(0, 0, Event::Shutdown);
+    assert_eq!(story.wait(5.0).starts(), "n2:2");
+    story.world.nodes[1].is_full = false;
+    assert_eq!(story.save(1).stored(), 5);
+    assert_ne!(story.world.cluster.newest().1.tree[STATE], Some(draft));
+}
