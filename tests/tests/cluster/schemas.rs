@@ -288,11 +288,17 @@ async fn only_force_lets_a_rollout_ignore_a_schema_whatever_its_note_says() {
     let any = r#"{"prefix":"billing/","service":"web","version":"1.4.2","schema":{}}"#;
     client.put(key, Value::Json(any.to_owned())).await.unwrap();
     let slow = NewRollout {
-        wait: Duration::from_secs(2),
+        wait: Duration::from_secs(1),
         ..rollout.clone()
     };
-    client.rollouts().start(slow).await.unwrap();
-    client.rollouts().pause("billing/").await.unwrap();
+    // On a slow machine, it may finish before the pause.
+    wait::until("a paused rollout", Duration::from_secs(30), || async {
+        client.put(timeout.clone(), 30).await.ok()?;
+        client.rollouts().start(slow.clone()).await.ok()?;
+        client.rollouts().pause("billing/").await.ok()
+    })
+    .await
+    .unwrap();
     client.ignoring_schemas().put(key, strict).await.unwrap();
     client.rollouts().resume("billing/").await.unwrap();
     assert_eq!(end().await.unwrap(), RolloutState::Reverted);

@@ -175,6 +175,7 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
 const SYSTEMCTL: &str = r#"#!/bin/sh
 cd "$(dirname "$0")"
 if [ -e no-systemd ]; then echo "System has not been booted with systemd" >&2; exit 1; fi
+[ "$1" != --no-ask-password ] || shift
 case "$*" in
 show*holdfast.service)
     if [ -e no-unit ]; then echo LoadState=not-found; exit; fi
