@@ -90,7 +90,7 @@ impl Log {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn failovers_cause_no_duplicates() {
     let mut cluster = Cluster::start().await.unwrap();
     let client = cluster.client().await.unwrap();
@@ -120,7 +120,7 @@ async fn failovers_cause_no_duplicates() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn one_survivor_reports_the_loss_of_the_quorum_and_its_return() {
     let mut cluster = Cluster::of(4).await.unwrap();
     let log = Log::set_up(
@@ -154,7 +154,7 @@ async fn one_survivor_reports_the_loss_of_the_quorum_and_its_return() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: needs root"]
+#[ignore = "nightly: needs root"]
 async fn a_full_disk_is_reported_although_nothing_can_be_recorded() {
     let disk = SmallDisk::mount(192);
     let options = ClusterOptions {
@@ -219,7 +219,7 @@ async fn a_full_store_is_reported_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_silence_holds_without_a_quorum_and_what_remains_is_sent_at_its_end() {
     let mut cluster = Cluster::of(2).await.unwrap();
     let client = cluster.client().await.unwrap();
@@ -261,7 +261,7 @@ async fn a_silence_that_is_written_as_a_key_also_ends_after_30_days() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_node_that_keeps_failing_is_reported_and_does_not_hold_up_scripts() {
     let mut cluster = Cluster::start().await.unwrap();
     let log = Log::set_up(&cluster, "--only node-flapping --after 0s", "").await;
@@ -281,7 +281,7 @@ async fn a_node_that_keeps_failing_is_reported_and_does_not_hold_up_scripts() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_failed_delivery_is_a_finding_and_is_repeated() {
     let cluster = Cluster::of(1).await.unwrap();
     let client = cluster.client().await.unwrap();

@@ -18,7 +18,7 @@ const SERVICE: &str =
     "echo $$ >$ROOT/pid; while ! test -e $ROOT/broken; do sleep 0.1; done; exit 1";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn the_next_step_of_each_condition_protects_a_service_with_failover() {
     let cluster = three_nodes().await;
     let [mut first, mut second] = ["n1", "n2"].map(|name| Machine::new(&cluster, name));
@@ -87,7 +87,7 @@ async fn the_next_step_of_each_condition_protects_a_service_with_failover() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn rejected_changes_are_explained_by_their_app_and_never_quote_the_service() {
     let health = "! grep ill $ROOT/etc/shop/b";
     let (_cluster, mut first, mut second) = attached(&["--health", health]).await;
@@ -197,7 +197,7 @@ async fn rejected_changes_are_explained_by_their_app_and_never_quote_the_service
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn the_last_report_of_a_lost_member_counts_neither_before_nor_after_its_removal() {
     let mut cluster = three_nodes().await;
     let [mut first, mut third] = ["n1", "n3"].map(|name| Machine::new(&cluster, name));
@@ -222,7 +222,7 @@ async fn the_last_report_of_a_lost_member_counts_neither_before_nor_after_its_re
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn good_files_that_were_rejected_for_another_cause_return_with_the_advice() {
     let cluster = super::cluster().await;
     let mut machine = Machine::new(&cluster, "n1");

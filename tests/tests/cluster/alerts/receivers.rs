@@ -190,7 +190,7 @@ async fn webhooks_and_mail_arrive_over_tls_and_credentials_stay_secret() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: needs Alertmanager"]
+#[ignore = "nightly: needs Alertmanager"]
 async fn alertmanager_has_an_alert_while_its_finding_lasts() {
     let cluster = Cluster::of(1).await.unwrap();
     let ([port], folder) = (ports::free(), cluster.folder().join(""));

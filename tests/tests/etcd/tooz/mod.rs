@@ -7,13 +7,13 @@ use holdfast_tests::harness::{Process, wait};
 use crate::application::{Store, TIMEOUT, Transport, script};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: needs tooz"]
+#[ignore = "nightly: needs tooz"]
 async fn a_tooz_lock_has_one_holder_over_tls() {
     has_one_holder(Transport::Tls).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: needs tooz"]
+#[ignore = "nightly: needs tooz"]
 async fn a_tooz_lock_has_one_holder_in_plaintext() {
     has_one_holder(Transport::Plaintext).await;
 }

@@ -101,7 +101,7 @@ async fn secret_is_revealed_on_record_and_is_in_no_page() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: needs Chromium"]
+#[ignore = "nightly: needs Chromium"]
 async fn installed_certificate_is_shown_and_backup_is_tested_and_downloaded() {
     let subject = Subject::start(1).await;
     let browser = &subject.browser;
@@ -174,7 +174,7 @@ async fn installed_certificate_is_shown_and_backup_is_tested_and_downloaded() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: needs Chromium"]
+#[ignore = "nightly: needs Chromium"]
 async fn forbidden_actions_are_neither_offered_nor_possible() {
     let subject = Subject::start(1).await;
     let browser = &subject.browser;

@@ -7,7 +7,7 @@ use holdfast_tests::operator::Operator;
 use super::{HTML, Subject};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: needs Chromium"]
+#[ignore = "nightly: needs Chromium"]
 async fn an_app_reveals_its_files_on_request_and_its_owner_rolls_it_back() {
     let subject = Subject::start(1).await;
     subject.enable_secrets().await;

@@ -8,7 +8,7 @@ use holdfast_client::{Client, Context, Key, NewRollout, Value};
 use super::{HTML, Subject, TIMEOUT, wait};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: needs Chromium"]
+#[ignore = "nightly: needs Chromium"]
 async fn proposals_are_decided_and_rollouts_are_controlled() {
     let subject = Subject::start(1).await;
     let (browser, client) = (&subject.browser, &subject.client);
@@ -126,7 +126,7 @@ async fn readers_get_no_buttons_and_cause_no_denials(subject: &Subject) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: needs Chromium"]
+#[ignore = "nightly: needs Chromium"]
 async fn bytes_that_are_text_are_shown_and_edited_as_text() {
     let subject = Subject::start(1).await;
     let browser = &subject.browser;

@@ -3,7 +3,7 @@
 use super::{Subject, until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: needs Chromium"]
+#[ignore = "nightly: needs Chromium"]
 async fn open_page_shows_traffic_and_failures() {
     let mut subject = Subject::start(3).await;
     let browser = &subject.browser;

@@ -5,7 +5,7 @@ use holdfast_client::{Key, Operation, Transaction};
 use super::{Subject, browser::ENTER};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: needs Chromium"]
+#[ignore = "nightly: needs Chromium"]
 async fn many_keys_are_paged_and_searched() {
     let subject = Subject::start(1).await;
     let Subject {

@@ -5,7 +5,7 @@ use holdfast_tests::harness::Agent;
 use super::{HTML, Subject, TIMEOUT, browser::ENTER, wait};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: needs Chromium"]
+#[ignore = "nightly: needs Chromium"]
 async fn a_service_is_moved_and_shows_why() {
     let subject = Subject::start(1).await;
     let browser = &subject.browser;

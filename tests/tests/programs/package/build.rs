@@ -25,7 +25,7 @@ async fn lintian_accepts_the_package() {
 }
 
 #[tokio::test]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn the_tarball_has_man_pages_completions_examples_and_rules() {
     let out = tempfile::tempdir().unwrap();
     let tarball = pack(out.path(), &["--only", "tar"]).await;

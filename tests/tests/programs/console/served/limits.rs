@@ -43,7 +43,7 @@ async fn requests_without_a_session_are_limited_in_size_and_rate() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn silent_connections_are_limited_in_number_and_time() {
     let company = Company::start().await;
     let console = company.serve(0, &[]);

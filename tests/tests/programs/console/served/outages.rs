@@ -17,7 +17,7 @@ fn sign_in_again(browser: &Browser, text: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: needs Chromium and oidc-provider"]
+#[ignore = "nightly: needs Chromium and oidc-provider"]
 async fn outages_of_the_provider_and_the_cluster_get_clear_pages() {
     let mut company = Company::start().await;
     let second = company.cluster.add_node().await.unwrap();

@@ -24,7 +24,7 @@ async fn revoked(company: &Company, name: &str) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: needs Chromium and oidc-provider"]
+#[ignore = "nightly: needs Chromium and oidc-provider"]
 async fn two_people_at_once_have_their_own_rights_and_names() {
     let company = Company::start().await;
     let mut provider = Provider::start(&company).await;
@@ -272,7 +272,7 @@ async fn refused_userinfo_ends_the_sessions_and_keeps_the_advice(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: needs Chromium and oidc-provider"]
+#[ignore = "nightly: needs Chromium and oidc-provider"]
 async fn a_ninth_session_ends_the_oldest_and_a_stop_ends_all() {
     let company = Company::start().await;
     let _provider = Provider::start(&company).await;

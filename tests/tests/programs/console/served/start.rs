@@ -50,7 +50,7 @@ async fn mistakes_in_the_settings_are_explained() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: needs oidc-provider"]
+#[ignore = "nightly: needs oidc-provider"]
 async fn a_provider_that_does_not_fit_the_settings_is_explained() {
     let company = Company::start().await;
     let _provider = Provider::start(&company).await;
