@@ -313,8 +313,7 @@ mod tests {
         });
         assert_eq!(
             failure.message,
-            "512 of 700 keys were imported before this; import again for the rest: too many; \
-             nothing was written"
+            "512 of 700 keys were imported before this; import again for the rest: too many (not applied)"
         );
     }
 }
