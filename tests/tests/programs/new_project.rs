@@ -84,7 +84,14 @@ async fn build_example(name: &str) -> PathBuf {
 
 /// Builds and tests a program with the dependencies of a guide, and returns the program.
 async fn build_project(name: &str, main: &str) -> PathBuf {
-    let source = format!(r#"git = "file://{}", rev = "HEAD""#, page::root().display());
+    let mut git = Command::new("git");
+    let head = git.args(["rev-parse", "HEAD"]).current_dir(page::root());
+    let commit = String::from_utf8(head.output().unwrap().stdout).unwrap();
+    let source = format!(
+        r#"git = "file://{}", rev = "{}""#,
+        page::root().display(),
+        commit.trim()
+    );
     let dependencies =
         code_blocks(name, "toml")[0].replace(r#"git = "URL", rev = "COMMIT""#, &source);
     let manifest = format!("[package]\nname = \"{name}\"\nedition = \"2024\"\n\n{dependencies}\n");
