@@ -172,16 +172,19 @@ impl Tracker {
     pub(super) async fn observe(&mut self, unit: &str) -> Option<(Unit, SystemTime)> {
         let properties = Properties::state_of(unit).await.ok()?;
         let number = |name: &str| properties.get(name).parse::<u64>().unwrap_or(0);
-        let run = number("ExecMainStartTimestampMonotonic");
+        let started_at = number("InactiveExitTimestampMonotonic");
+        let run = match number("ExecMainStartTimestampMonotonic") {
+            // The unit of an init script has no main process.
+            0 if !is_socket(unit) => started_at,
+            run => run,
+        };
         let restarts = number("NRestarts");
         let restarted = self
             .last
             .replace((run, restarts))
             .filter(|(_, before)| restarts > *before);
         let now = Duration::try_from(clock_gettime(ClockId::Monotonic)).ok()?;
-        let age = now.saturating_sub(Duration::from_micros(number(
-            "InactiveExitTimestampMonotonic",
-        )));
+        let age = now.saturating_sub(Duration::from_micros(started_at));
         let ended = |run| Unit::Ended {
             run,
             why: match properties.get("Result") {

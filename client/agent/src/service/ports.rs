@@ -11,10 +11,10 @@ use holdfast_model::service::Port;
 use super::Properties;
 use crate::settings::ServiceSettings;
 
-/// Those of its units that no other program shares. `None` if this machine cannot tell.
+/// Those of its units that no other program shares. `None` without an address, or if this machine cannot tell.
 pub(super) async fn served(service: &ServiceSettings) -> Option<BTreeSet<Port>> {
     if service.addresses.is_empty() {
-        return Some(BTreeSet::new());
+        return None;
     }
     let mut all = Vec::new();
     for unit in service.units() {

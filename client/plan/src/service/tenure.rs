@@ -1,8 +1,8 @@
 //! The time for which this node holds a service: runs it, restarts it, and decides when it leaves.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
-use holdfast_model::service::{Event as Change, Release, Service, Step};
+use holdfast_model::service::{Event as Change, Port, Release, Service, Step};
 
 use super::{
     Effect, Event, Facts, Needs, Process, Rules, Stop,
@@ -310,7 +310,9 @@ impl Tenure {
         }
         let service = self.unanswered(facts)?;
         let ports = self.pulse.new_ports(&service.state.ports);
-        let ports = ports.filter(|_| !needs.iter().any(Set::is_testing));
+        // A service may open its ports long after it has become healthy.
+        let is_evidence = |ports: &BTreeSet<Port>| !ports.is_empty() || stable_at.is_none();
+        let ports = ports.filter(|it| is_evidence(it) && !needs.iter().any(Set::is_testing));
         let news = ports
             .map(Step::Listens)
             .or_else(|| needs.news(service))

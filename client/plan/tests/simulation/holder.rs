@@ -237,7 +237,9 @@ fn a_trial_fails_if_no_port_serves_the_address_any_more() {
     assert_eq!(story.wait(200.0).disks(), [2; 3]);
     // Without a trial, that is what the operator wants.
     assert_eq!(story.push(Flaw::Loopback).wait(60.0).disks(), [5; 3]);
-    assert!(story.world.cluster.services[0].state.ports.is_empty());
+    let has_ports = |it: &Story| !it.world.cluster.services[0].state.ports.is_empty();
+    assert!(has_ports(&story), "it may yet open its port");
+    assert!(!has_ports(story.wait(600.0)));
 }
 
 #[test]
