@@ -296,7 +296,7 @@ impl Set {
         self.uptake.review(clock, &self.rules, &self.usage, subject);
         if self.is_spare() {
             self.uptake.probation = None;
-            // With capture, they may also be the last saves of the service.
+            // With capture, edits on a spare may be the last saves of the service, not drafts.
             if self.rules.is_app() && !self.rules.captures() && self.usage.is_held_elsewhere {
                 self.edits.memory.kind = EditKind::Drafts;
             }

@@ -281,7 +281,7 @@ async fn only_force_lets_a_rollout_ignore_a_schema_whatever_its_note_says() {
             Some(rollout.state).filter(|it| !it.is_active())
         })
     };
-    // This service accepts 900. Its schema, which does not, arrives during the rollout.
+    // The schema that refuses 900 arrives only during the rollout.
     let _service = service(&client, "1.4.2").await;
     let key = "schemas/billing/web/1.4.2";
     let strict = client.get(key).await.unwrap().unwrap().value().clone();

@@ -146,7 +146,8 @@ impl Put {
             .filter(|kind| *kind != ValueKind::Sealed);
         value::parse(raw, kind).map_err(|error| match kind {
             Some(kind) if kind != ValueKind::Text => CommandError::usage(format!(
-"{error}; nothing was written. {} has the type {kind}; correct the value, or change the type with --type",
+                "{error}; nothing was written. {} has the type {kind}; \
+                 correct the value, or change the type with --type",
                 self.key
             )),
             _ => error,
