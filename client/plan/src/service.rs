@@ -143,7 +143,7 @@ impl Candidate {
                 &mut effects,
             )
         {
-            needs.each(|set| set.note_takeover(claim.was_spare));
+            needs.each(|set| set.note_takeover(claim.takeover));
             self.role = Role::Holder(Tenure::begin(clock.now, &self.facts.rules, claim.token));
         }
         if let Role::Holder(tenure) = &mut self.role {

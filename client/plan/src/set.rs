@@ -64,7 +64,7 @@ pub use self::{
 pub(crate) use self::{
     fitness::{FileState, Findings, Fitness},
     recovery::{Failure, Suspects},
-    usage::{Activity, Siblings, Usage},
+    usage::{Activity, Siblings, Takeover, Usage},
 };
 use crate::{Time, time::Clock};
 
@@ -244,12 +244,15 @@ impl Set {
     }
 
     /// This node takes the service over. The edits of a spare become copies for good.
-    pub(crate) fn note_takeover(&mut self, was_spare: bool) {
-        if was_spare {
-            self.edits.memory.kind = EditKind::Drafts;
-            self.edits.set_aside();
-        } else {
-            self.edits.memory.kind.end_drafts();
+    pub(crate) fn note_takeover(&mut self, takeover: Takeover) {
+        match takeover {
+            Takeover::Forced => self.edits.memory.kind.end_drafts(),
+            // The last holder has drafts only if its agent has crashed during a takeover.
+            Takeover::ByLastHolder if !self.edits.are_drafts() => {}
+            Takeover::ByLastHolder | Takeover::BySpare => {
+                self.edits.memory.kind = EditKind::Drafts;
+                self.edits.set_aside();
+            }
         }
     }
 

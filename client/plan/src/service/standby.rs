@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use holdfast_model::service::{Event, Release, Step};
 
 use super::{Effect, Facts, Needs, Obstacle, View, readiness};
-use crate::{Time, time::Clock};
+use crate::{Time, set::Takeover, time::Clock};
 
 #[derive(Default)]
 pub(super) struct Standby {
@@ -13,8 +13,8 @@ pub(super) struct Standby {
     vacancy: Option<Vacancy>,
     /// The fencing token of the last tenure on this node.
     last_token: u64,
-    /// Whether another node had held the service last when this one last tried, and nobody had asked for its edits.
-    was_spare: bool,
+    /// The kind of the last attempt.
+    takeover: Takeover,
 }
 
 #[derive(Clone, Copy)]
@@ -38,7 +38,7 @@ struct Vacancy {
 /// This node has become the holder.
 pub(super) struct Claim {
     pub(super) token: u64,
-    pub(super) was_spare: bool,
+    pub(super) takeover: Takeover,
 }
 
 impl Standby {
@@ -95,7 +95,11 @@ impl Standby {
                     let moving = view.service.state.moving.as_ref();
                     let keeps_edits =
                         moving.is_some_and(|it| it.keeps_edits && it.to == facts.rules.node);
-                    self.was_spare = readiness::is_spare(facts) && !keeps_edits;
+                    self.takeover = match (keeps_edits, readiness::is_spare(facts)) {
+                        (true, _) => Takeover::Forced,
+                        (false, true) => Takeover::BySpare,
+                        (false, false) => Takeover::ByLastHolder,
+                    };
                     effects.push(Effect::TakeOver {
                         service: Arc::clone(&view.service),
                         current: needs.positions(|set| readiness::must_be_current(facts, set)),
@@ -140,7 +144,7 @@ impl Standby {
     fn claim(&self, token: u64) -> Claim {
         Claim {
             token,
-            was_spare: self.was_spare,
+            takeover: self.takeover,
         }
     }
 }

@@ -84,7 +84,7 @@ pub struct EditMemory {
 pub enum Unpublished {
     /// These paths wait for a push.
     NotPushed(Vec<String>),
-    /// A package manager has changed these paths, so they wait for a push.
+    /// These paths wait for a push, because a package manager has changed them, or a takeover could not set them aside.
     Packaged(Vec<String>),
     /// These paths are published when this reason has passed.
     Delayed(Vec<String>, String),
@@ -169,7 +169,7 @@ impl Edits {
         self.exist() && !(are_saves && self.memory.packaged.is_empty())
     }
 
-    fn are_drafts(&self) -> bool {
+    pub(super) fn are_drafts(&self) -> bool {
         self.memory.kind == EditKind::Drafts
     }
 
@@ -344,8 +344,20 @@ impl Edits {
 
     /// The next step towards the store, after an inspection.
     pub(super) fn next(&mut self, now: Time, role: Role, has_check: bool) -> Option<Task> {
+        if self.capture == Capture::Ended && self.inspect_at.is_some() {
+            return None;
+        }
+        // Without saves that the service has left, every later edit is a draft.
+        if matches!(
+            role,
+            Role::Spare {
+                is_held_elsewhere: true
+            }
+        ) && self.saves().is_empty()
+        {
+            self.memory.kind = EditKind::Drafts;
+        }
         let task = match self.capture {
-            Capture::Ended if self.inspect_at.is_some() => return None,
             Capture::Ended => None,
             Capture::Unchecked | Capture::Checked => self.capture(now, role, has_check),
         };
@@ -376,9 +388,6 @@ impl Edits {
 
     fn capture(&mut self, now: Time, role: Role, has_check: bool) -> Option<Task> {
         if !self.exist() {
-            if matches!(role, Role::Spare { .. }) {
-                self.memory.kind = EditKind::Drafts;
-            }
             return None;
         }
         let mut publication = match role {
@@ -423,9 +432,8 @@ impl Edits {
 
     /// What a holder has left waits for its return. If another node runs the service, it is a conflict.
     fn yield_to_holder(&mut self, now: Time, is_held_elsewhere: bool) -> Option<Task> {
-        let saves = self.paths(|found| !self.memory.packaged.contains(&found.edit.path));
+        let saves = self.saves();
         if saves.is_empty() {
-            self.memory.kind = EditKind::Drafts;
             self.unpublished = self.held_back();
             return None;
         }
@@ -435,6 +443,10 @@ impl Edits {
         }
         self.memory.kind.forget_return();
         Some(Task::SetAside(saves))
+    }
+
+    fn saves(&self) -> Vec<String> {
+        self.paths(|found| !self.memory.packaged.contains(&found.edit.path))
     }
 
     /// The saves on which two inspections agree. `None` while others still change, unless they never stop.

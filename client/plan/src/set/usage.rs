@@ -55,6 +55,16 @@ pub(crate) enum Activity {
     Changing,
 }
 
+/// How this node gets a service, which decides what happens to its edits.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) enum Takeover {
+    #[default]
+    ByLastHolder,
+    BySpare,
+    /// A person has asked for the service with the edits of this node.
+    Forced,
+}
+
 /// What the node that runs a service tells the others about a set. A revision of 0 stands for none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Shared {

@@ -1,4 +1,5 @@
-//! Histories in which people leave drafts on both spares, and the holder is lost during an outage of the database.
+//! Histories in which people leave drafts on both spares, and the holder is lost during an outage of the database. The agent that
+//! takes over may crash at any step.
 //!
 //! | property | meaning |
 //! |---|---|
@@ -56,6 +57,9 @@ fn write_drafts(world: &mut World, _: usize) {
 fn lose_holder(world: &mut World, _: usize) {
     if let Some(node) = holder(world) {
         faults::lose_power(world, node);
+        for spare in [1, 2].map(|it| (node + it) % 3) {
+            world.nodes[spare].crashes_after = Some(world.random.random_range(0..40));
+        }
     }
 }
 

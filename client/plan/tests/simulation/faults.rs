@@ -54,9 +54,7 @@ pub(crate) fn force_move(world: &mut World, node: usize) {
 }
 
 pub(crate) fn lose_database(world: &mut World, _: usize) {
-    world.database = *[Database::Busy, Database::Down]
-        .choose(&mut world.random)
-        .unwrap();
+    world.database = outage(world);
     world.note("world", format!("the database is {:?}", world.database));
     until_repair(world, |world| {
         world.note("world", "the database is back");
@@ -65,11 +63,17 @@ pub(crate) fn lose_database(world: &mut World, _: usize) {
     });
 }
 
+fn outage(world: &mut World) -> Database {
+    let kinds = [Database::Busy, Database::Down];
+    *kinds.choose(&mut world.random).unwrap()
+}
+
 /// An outage with one break, at the worst moment: when the service starts with earlier files.
 pub(crate) fn flap_database(world: &mut World, node: usize) {
-    world.database = Database::Down;
+    world.database = outage(world);
     world.has_break = true;
-    world.note("world", "the database is Down, with a break");
+    let note = format!("the database is {:?}, with a break", world.database);
+    world.note("world", note);
     world.oracle.faults += 1;
     kill_service(world, node);
     world.after(LONGEST / 2, |world| world.has_break = false);
@@ -86,7 +90,7 @@ pub(crate) fn flap_database(world: &mut World, node: usize) {
 pub(crate) fn note_start(world: &mut World, node: usize) {
     if world.break_for.take_if(|it| *it == node).is_some() && world.oracle.faults > 0 {
         world.note("world", "the break is over");
-        world.database = Database::Down;
+        world.database = outage(world);
     }
     let is_earlier = world.nodes[node].record.manifest().tree != world.cluster.newest().1.tree;
     if is_earlier && std::mem::take(&mut world.has_break) {
