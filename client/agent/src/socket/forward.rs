@@ -313,10 +313,9 @@ pub(super) fn failed(
     match error {
         NotForwarded::Refused(status) => server_error(&status),
         NotForwarded::Unknown(last) if is_write => Reason::UnknownOutcome.status(format!(
-                "the agent of this node received no response (last error: {last}); the write may or may not have \
-                 been applied, repeat the same request to find out"
-            ),
-        ),
+            "the agent of this node received no response (last error: {last}); the write may or may not have \
+             been applied, repeat the same request to find out"
+        )),
         NotForwarded::Unreachable(last) | NotForwarded::Unknown(last) => {
             let last = show_last_error(&last);
             let message = format!(

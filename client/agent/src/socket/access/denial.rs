@@ -54,7 +54,8 @@ impl Denial {
                  the servers directly"
             )),
             Self::Invalid(why) => Reason::Invalid.status(*why),
-            Self::UnknownFields => Reason::Invalid.status("the request has fields that the agent of this node does not know, so it cannot be authorized; \
+            Self::UnknownFields => Reason::Invalid.status(
+                "the request has fields that the agent of this node does not know, so it cannot be authorized; \
                  update kvagent",
             ),
         }
