@@ -16,6 +16,7 @@
 
 mod address;
 mod candidate;
+mod census;
 mod exclusion;
 mod guard;
 mod holder;
@@ -40,6 +41,7 @@ use tracing::Instrument as _;
 pub use self::guard::run_if_guard;
 pub(crate) use self::{
     address::FloatingAddress,
+    census::UnitCensus,
     readiness::check,
     systemctl::{Properties, systemctl},
 };
@@ -112,6 +114,7 @@ impl Services {
                 client: agent.client.clone(),
                 node: settings.node.clone(),
                 memory,
+                census: UnitCensus::new(service.health.as_ref()),
                 settings: service,
                 launcher,
                 link,

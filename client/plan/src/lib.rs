@@ -27,12 +27,14 @@
 //!
 //! `tests/simulation` runs this planner on three nodes with virtual time.
 
+mod census;
 mod planner;
 pub mod service;
 pub mod set;
 mod time;
 
 pub use self::{
+    census::{Census, Processes},
     planner::{Effect, Event, Planner},
     time::Time,
 };

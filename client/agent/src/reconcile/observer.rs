@@ -14,16 +14,22 @@ use super::{
     service_health,
     unit::{self, Tracker},
 };
+#[cfg(unix)]
+use crate::service::UnitCensus;
 
 pub(super) struct Observer {
     context: Context,
     /// One for each unit, and the last run that was compared with the files.
     unit: Option<Mutex<(Vec<Tracker>, Option<u64>)>>,
+    #[cfg(unix)]
+    census: UnitCensus,
 }
 
 impl Observer {
     pub(super) fn new(context: Context, has_unit: bool) -> Self {
         Self {
+            #[cfg(unix)]
+            census: UnitCensus::new(context.settings.health.as_ref()),
             context,
             unit: has_unit.then(Mutex::default),
         }
@@ -41,10 +47,8 @@ impl Observer {
         };
         #[cfg(unix)]
         if let Some(Unit::Running { run, .. }) = unit {
-            let settings = &self.context.settings;
-            let is_healthy = health == Some(Ok(()));
-            let why =
-                unit::ended_unseen(&settings.units(), settings.health.as_ref(), is_healthy).await;
+            let units = self.context.settings.units();
+            let why = self.census.ending(&units, health == Some(Ok(()))).await;
             unit = why
                 .map(|why| unit::unless_packaging(Unit::Ended { run, why }))
                 .or(unit);

@@ -1,7 +1,6 @@
 //! The unit of systemd that uses a set. `windows_unit.rs` has the same functions for a service of Windows.
 
 use std::{
-    collections::BTreeSet,
     path::Path,
     time::{Duration, SystemTime},
 };
@@ -11,7 +10,6 @@ use holdfast_app::{
     unit::{WATCH_PROPERTIES, why_unwatchable},
 };
 use holdfast_plan::set::{Outcome, Shared, Unit, UnitKind};
-use parking_lot::Mutex;
 use rustix::time::{ClockId, clock_gettime};
 
 use super::{
@@ -22,7 +20,7 @@ use super::{
 };
 use crate::{
     service::{Properties, systemctl},
-    settings::{HealthSettings, HookSettings, SetSettings},
+    settings::{HookSettings, SetSettings},
 };
 
 /// Follows the starts and ends of a unit.
@@ -129,39 +127,6 @@ pub(super) async fn start(
     verdict(started)
 }
 
-/// Why a service has ended although systemd calls its units active, as it does with those of init scripts.
-///
-/// A unit that had processes, and has none, has ended, unless it is oneshot or the service `is_healthy`.
-pub(crate) async fn ended_unseen(
-    units: &[&str],
-    health: Option<&HealthSettings>,
-    is_healthy: bool,
-) -> Option<String> {
-    // The state of the unit is no evidence for itself.
-    let has_check = health.is_some_and(|it| it.unit().is_none());
-    for unit in units.iter().filter(|it| !is_socket(it)) {
-        let state = Properties::state_of(unit).await.ok()?;
-        if state.get("ActiveState") != "active" || state.get("Type") == "oneshot" {
-            continue;
-        }
-        let mut inhabited = INHABITED.lock();
-        if state.has_processes() {
-            // A main process may only launch a service that runs elsewhere, as in a container.
-            if state.get("MainPID") == "0" && (is_healthy || !has_check) {
-                inhabited.insert((*unit).to_owned());
-            }
-            continue;
-        }
-        // `kvctl app add` has seen the processes of such a unit.
-        let mut listening = health.iter().flat_map(|it| it.listening.iter().flatten());
-        let had_processes = inhabited.contains(*unit) || listening.any(|it| it == unit);
-        if had_processes && !(has_check && is_healthy) {
-            return Some(format!("{unit} has no processes any more"));
-        }
-    }
-    None
-}
-
 /// On Linux, the record of a service has that.
 pub(super) async fn shared(_: &Context, _: &Unit) -> Option<Shared> {
     None
@@ -223,7 +188,5 @@ pub(super) fn unless_packaging(state: Unit) -> Unit {
     }
 }
 
-/// The units that this agent has seen working with processes that systemd does not watch.
-static INHABITED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 /// Most services say that they run before they have read their settings.
 const MIN_RUNNING_TIME: Duration = Duration::from_secs(1);

@@ -14,8 +14,8 @@ use tokio::{
 };
 
 use super::{
-    Activity, StopSignal, guard::Plan, holder::Holder, launcher::Launcher, memory::Memory,
-    systemctl,
+    Activity, StopSignal, UnitCensus, guard::Plan, holder::Holder, launcher::Launcher,
+    memory::Memory, systemctl,
 };
 use crate::{
     error::chain,
@@ -28,6 +28,7 @@ pub(super) struct Candidate {
     pub(super) client: Client,
     pub(super) node: String,
     pub(super) settings: ServiceSettings,
+    pub(super) census: UnitCensus,
     pub(super) launcher: Launcher,
     pub(super) memory: Memory,
     pub(super) link: ServiceLink,

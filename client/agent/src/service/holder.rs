@@ -1,6 +1,6 @@
 //! Carries out the planner's effects for a service: takes it over, runs it under a guard, checks it, and records what happens.
 
-use std::{convert::Infallible, future::pending, sync::Arc};
+use std::{convert::Infallible, future::pending, sync::Arc, time::Duration};
 
 use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use holdfast_client::{Transaction, services::ServiceError};
@@ -25,7 +25,7 @@ use crate::{
         ServiceOrder,
         hook::{self, HookContext},
         packages::PackageManager,
-        service_health, unit,
+        service_health,
     },
     values::Extent,
 };
@@ -320,13 +320,25 @@ impl<'a> Holder<'a> {
             }
             None => None,
         };
-        let is_healthy = result == Some(Ok(()));
-        if let Some(why) = unit::ended_unseen(&settings.units(), health, is_healthy).await {
-            return Observation::Ended(self.ending(why));
+        // The health check counts even if systemd does not answer.
+        let inspection = timeout(
+            INSPECTION_TIMEOUT,
+            self.inspect_units(result == Some(Ok(()))),
+        );
+        match (inspection.await, result) {
+            (Ok(ended @ Observation::Ended(_)), _) => ended,
+            (_, Some(Err(why))) => Observation::Unhealthy(why),
+            (inspected, _) => inspected.unwrap_or(Observation::Healthy(None)),
         }
-        match result {
-            Some(Err(why)) => Observation::Unhealthy(why),
-            _ => Observation::Healthy(ports::served(settings).await),
+    }
+
+    async fn inspect_units(&self, is_healthy: bool) -> Observation {
+        let Candidate {
+            settings, census, ..
+        } = self.candidate;
+        match census.ending(&settings.units(), is_healthy).await {
+            Some(why) => Observation::Ended(self.ending(why)),
+            None => Observation::Healthy(ports::served(settings).await),
         }
     }
 
@@ -394,3 +406,5 @@ async fn write(
     }
     pending().await
 }
+
+const INSPECTION_TIMEOUT: Duration = Duration::from_secs(2);

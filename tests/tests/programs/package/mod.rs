@@ -7,6 +7,7 @@ mod build;
 mod cluster;
 mod container;
 mod daemons;
+mod evidence;
 mod failover;
 mod found;
 mod guides;
