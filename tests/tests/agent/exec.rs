@@ -228,7 +228,7 @@ async fn a_command_gets_the_values_of_its_node_and_its_exit_code_is_returned() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn an_invalid_environment_starts_no_command() {
     let (mut cluster, client) = one_node().await;
     let shares = cluster.folder().join("shares");
@@ -345,7 +345,7 @@ async fn signals_are_forwarded_and_the_exit_code_is_returned() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_changed_environment_restarts_the_command_and_an_equal_one_does_not() {
     let (mut cluster, client) = one_node().await;
     let first = greet(&client, "hello").await;
@@ -446,7 +446,7 @@ async fn a_draining_command_gets_its_grace_period_at_shutdown() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn without_restart_the_command_is_signalled_or_left_alone_and_the_fleet_shows_it() {
     let (cluster, client) = one_node().await;
     let first = greet(&client, "hello").await;

@@ -298,7 +298,7 @@ async fn a_service_survives_a_restart_of_its_agent_and_ends_in_time_without_one(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_service_outlasts_changes_of_the_leader_but_not_the_quorum() {
     let mut site = site(3, 2, HEALTH).await;
     let lasting = "[[service]]\nname = 'lasting'\nwithout_quorum = 'continue'\n\

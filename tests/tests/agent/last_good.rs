@@ -142,7 +142,7 @@ async fn the_last_good_files_survive_a_bad_value_and_a_reboot_without_servers() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn the_last_good_files_survive_a_typo_in_a_template() {
     let settings = APP.replace(
         r#"format = "raw", key = "app/port""#,
@@ -159,7 +159,7 @@ async fn the_last_good_files_survive_a_typo_in_a_template() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn the_last_good_files_survive_a_mistake_in_the_settings() {
     let new_file = r#"file = [{ path = "new", format = "raw", key = "shared/missing" }, "#;
     for edits in [
@@ -190,7 +190,7 @@ async fn the_last_good_files_survive_a_mistake_in_the_settings() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_stopped_service_does_not_get_files_that_another_node_has_rejected() {
     let mut node = Node::start(APP).await;
     let mut other = Agent::new(&node.cluster, "other", APP).unwrap();
@@ -221,7 +221,7 @@ async fn a_stopped_service_does_not_get_files_that_another_node_has_rejected() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn the_advice_undoes_a_change_under_any_prefix_of_a_set() {
     let node = Node::start(&APP.replace(r#"["app/"]"#, r#"["shared/", "app/"]"#)).await;
     let revision = put(&node.client, &[("app/port", "invalid")]).await;

@@ -77,7 +77,7 @@ async fn check_names_all_errors_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_reload_keeps_the_service_and_refuses_invalid_settings() {
     let mut site = Site::create(ClusterOptions::default(), 1, "")
         .await

@@ -129,7 +129,7 @@ async fn a_dry_run_shows_changes_but_no_secrets() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn the_exit_code_tells_the_outcome() {
     let (mut cluster, client) = one_node().await;
     let settings = SETTINGS.replace("secrets = true\n", "");

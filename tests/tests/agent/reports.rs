@@ -88,7 +88,7 @@ async fn a_removed_set_leaves_the_fleet() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_denied_prefix_is_a_finding_until_it_is_allowed() {
     let (cluster, client) = one_node().await;
     client.put("app/port", 80).await.unwrap();
@@ -125,7 +125,7 @@ async fn a_denied_prefix_is_a_finding_until_it_is_allowed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn what_would_prevent_a_start_without_servers_is_a_finding() {
     let (cluster, client) = one_node().await;
     client.put("app/port", 80).await.unwrap();

@@ -23,7 +23,7 @@ interval = "50ms"
 "#;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn an_unhealthy_service_gets_its_old_files_back() {
     let (cluster, client) = one_node().await;
     client.put("web/mode", "old").await.unwrap();

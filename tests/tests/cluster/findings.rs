@@ -77,7 +77,7 @@ pub(crate) async fn until_metric(cluster: &Cluster, line: &str, is_there: bool) 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn lost_nodes_appear_in_status_check_and_metrics_until_they_return() {
     const DOWN: &str = r#"holdfast_finding{id="node-down",severity="warning",subject="n3"} 1"#;
     let mut cluster = Cluster::start().await.unwrap();

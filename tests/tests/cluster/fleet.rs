@@ -205,7 +205,7 @@ async fn reporting_listing_and_forgetting_need_permissions() {
 /// The override is signed with the operator's key and placed beside the service, which restarts with all servers
 /// down.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn an_operator_overrides_a_setting_with_all_servers_down() {
     let mut cluster = Cluster::start().await.unwrap();
     let client = cluster.client().await.unwrap();

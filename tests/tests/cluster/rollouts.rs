@@ -125,7 +125,7 @@ async fn until(client: &Client, what: &str, is: impl Fn(&Rollout) -> bool) -> Ro
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_value_that_fails_at_run_time_reaches_one_instance_and_is_reverted() {
     let cluster = Cluster::start().await.unwrap();
     let client = cluster.client().await.unwrap();
@@ -163,7 +163,7 @@ async fn a_value_that_fails_at_run_time_reaches_one_instance_and_is_reverted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_rollout_continues_when_the_leader_is_killed_at_each_step() {
     let mut cluster = Cluster::start().await.unwrap();
     let client = cluster.client().await.unwrap();

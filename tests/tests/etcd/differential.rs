@@ -20,7 +20,7 @@ use holdfast_tests::{
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn etcd_and_holdfast_return_the_same() -> anyhow::Result<()> {
     let options = ClusterOptions {
         etcd: true,
@@ -65,7 +65,7 @@ async fn two_etcd_clusters_return_the_same() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn watches_on_etcd_and_holdfast_deliver_the_same() -> anyhow::Result<()> {
     let options = ClusterOptions {
         etcd: true,

@@ -24,7 +24,7 @@ async fn run(network: Network, act: impl AsyncFnMut(&mut Scene) -> anyhow::Resul
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_killed_leader_is_replaced_and_rejoins() {
     run(Network::Loopback, async |scene| {
         let leader = scene.leader().await?;
@@ -34,7 +34,7 @@ async fn a_killed_leader_is_replaced_and_rejoins() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_frozen_leader_is_replaced_and_steps_down_when_resumed() {
     run(Network::Loopback, async |scene| {
         let leader = scene.leader().await?;
@@ -64,7 +64,7 @@ async fn all_nodes_killed_at_once_lose_nothing() {
 
 /// Some clients set `hasleader` by default, which refuses requests while there is no leader.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn requests_that_require_a_leader_succeed_during_transfers() {
     let options = ClusterOptions {
         etcd: true,

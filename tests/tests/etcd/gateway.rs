@@ -264,7 +264,7 @@ async fn json_needs_the_same_rights_as_grpc() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn without_a_leader_probes_fail_and_a_watch_that_requires_one_ends() {
     let (mut cluster, gateway) = start(2).await;
     let watch = r#"{"create_request": {"key": "YQ=="}}"#;
@@ -289,7 +289,7 @@ async fn without_a_leader_probes_fail_and_a_watch_that_requires_one_ends() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_failed_renewal_does_not_look_like_an_expired_lease() {
     let (mut cluster, gateway) = start(2).await;
     post(&gateway, "lease/grant", json!({ "ID": 7, "TTL": 600 }));

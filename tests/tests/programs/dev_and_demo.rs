@@ -82,7 +82,7 @@ async fn all_gone(pids: &[u32]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn dev_serves_suggests_commands_and_cleans_up_after_ctrl_c() {
     let folder = Folder::new().unwrap();
     let (mut process, dev) = dev(&folder, &["--base-port", "0"]).await;
@@ -115,7 +115,7 @@ async fn dev_serves_suggests_commands_and_cleans_up_after_ctrl_c() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn dev_continues_from_an_existing_folder() {
     let folder = Folder::new().unwrap();
     let dir = folder.join("kept");

@@ -25,7 +25,7 @@ async fn promtool_accepts_the_rules_and_their_unit_tests_pass() {
 }
 
 #[tokio::test]
-#[ignore = "ci: needs Prometheus"]
+#[ignore = "nightly: needs Prometheus"]
 async fn rules_and_dashboard_work_with_the_exported_metrics() {
     let mut cluster = Cluster::of(3).await.unwrap();
     let context = cluster.context_file();

@@ -101,7 +101,7 @@ async fn a_fallback_removes_no_captured_file() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn services_that_rewrite_a_file_at_each_reload_come_to_rest() {
     let rewrite = "date +%s%N >$ROOT/etc/shop/stamp; echo >>$ROOT/reloads";
     let (_cluster, first, second) = attached(&["--capture", "--reload", rewrite]).await;

@@ -89,7 +89,7 @@ async fn files_that_fail_on_the_first_node_reach_no_service() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_push_leaves_out_a_node_that_was_just_lost() {
     let (_cluster, mut first, second) = attached(&[]).await;
     // It would be the first to be selected.
@@ -134,7 +134,7 @@ async fn a_push_refuses_a_file_that_someone_else_has_changed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[cfg(debug_assertions)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn an_interrupted_installation_is_completed_and_a_lost_folder_restored_without_servers() {
     let (mut cluster, first, mut second) = attached(&["--capture"]).await;
     for (value, step) in ["intended", "a file replaced:2", "installed", "recorded"]
@@ -192,7 +192,7 @@ async fn an_interrupted_installation_is_completed_and_a_lost_folder_restored_wit
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn an_app_holds_a_thousand_files_and_16_mib() {
     let cluster = cluster().await;
     let [first, mut second] = ["n1", "n2"].map(|name| Machine::new(&cluster, name));

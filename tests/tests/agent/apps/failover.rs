@@ -35,7 +35,7 @@ pub(super) async fn lose_power(machine: &mut Machine) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_move_publishes_the_last_changes_and_a_lost_holder_keeps_its_own_as_a_conflict() {
     let (_cluster, first, mut second) =
         attached(&["--capture", "--failover", "--exec", SERVICE]).await;

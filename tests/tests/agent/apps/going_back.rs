@@ -27,7 +27,7 @@ async fn crash(machine: &Machine) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn the_files_of_a_trial_return_with_the_revision_that_published_them() {
     let (_cluster, first, mut second) = attached(&["--failover", "--exec", SERVICE]).await;
     until_running_on(&first).await;
@@ -58,7 +58,7 @@ async fn the_files_of_a_trial_return_with_the_revision_that_published_them() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_mistake_in_a_captured_file_costs_no_earlier_save() {
     let (_cluster, first) = added(&["--capture", "--failover", "--exec", SERVICE]).await;
     let save = async |content| {
@@ -82,7 +82,7 @@ async fn a_mistake_in_a_captured_file_costs_no_earlier_save() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_restart_that_finds_a_signalled_typo_goes_back_to_the_files_before_it() {
     let cluster = super::cluster().await;
     let mut node = Machine::new(&cluster, "n1");
@@ -112,7 +112,7 @@ async fn a_restart_that_finds_a_signalled_typo_goes_back_to_the_files_before_it(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_search_is_no_rejection_and_its_files_are_not_published() {
     let options = [
         "--failover",

@@ -10,7 +10,7 @@ use super::{Machine, attached, tree};
 use crate::TIMEOUT;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn capturing_nodes_converge_and_lose_no_settled_content() {
     let seed = scenario::seed();
     println!("HOLDFAST_SEED={seed}");

@@ -158,7 +158,7 @@ async fn an_edit_returns_if_the_service_also_fails_without_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: needs dpkg"]
+#[ignore = "nightly: needs dpkg"]
 async fn what_dpkg_writes_or_deletes_waits_for_a_push() {
     let reload = "[ ! -e $ROOT/needs ] || cmp $ROOT/needs $ROOT/etc/shop/c";
     let (cluster, first, second) = attached(&["--capture", "--reload", reload]).await;
@@ -211,7 +211,7 @@ async fn what_dpkg_writes_or_deletes_waits_for_a_push() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: needs root"]
+#[ignore = "nightly: needs root"]
 async fn a_spare_whose_full_disk_keeps_it_from_a_change_is_not_ready() {
     let (_cluster, first, mut second) = attached(&["--failover", "--exec", SERVICE]).await;
     until_running_on(&first).await;

@@ -15,7 +15,7 @@ while kill -0 $PPID 2>/dev/null; do sleep 0.02; done
 "#;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_command_that_fails_with_new_variables_gets_the_last_good_ones() {
     let (cluster, client) = one_node().await;
     greet(&client, "hello").await;
@@ -66,7 +66,7 @@ async fn a_job_starts_despite_invalid_variables_but_never_runs_twice() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_command_without_a_way_back_is_not_stopped_for_a_value_that_has_failed() {
     let (cluster, client) = one_node().await;
     let operator = Operator::of(&cluster);

@@ -16,13 +16,13 @@ async fn an_ipv4_address_follows_the_service() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: needs root, iproute2, nginx and IPv6"]
+#[ignore = "nightly: needs root, iproute2, nginx and IPv6"]
 async fn an_ipv6_address_follows_the_service() {
     follows(true).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: needs root, iproute2 and nginx"]
+#[ignore = "nightly: needs root, iproute2 and nginx"]
 async fn an_interface_that_is_set_up_again_keeps_its_own_address() {
     let (mut site, address) = Site::with_nginx(2, 1, false).await.unwrap();
     site.start_all().await.unwrap();
@@ -42,7 +42,7 @@ async fn an_interface_that_is_set_up_again_keeps_its_own_address() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: needs root, iproute2 and IPv6"]
+#[ignore = "nightly: needs root, iproute2 and IPv6"]
 async fn several_addresses_move_together_and_none_becomes_the_source() {
     let mut site = in_namespaces(2).await;
     let namespaces = site.cluster.namespaces();

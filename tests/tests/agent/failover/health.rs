@@ -38,7 +38,7 @@ async fn begin_change(site: &mut Site) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_service_that_stays_unhealthy_moves_after_one_short_restart() {
     let mut site = site(1, 2, "health.exec = ['test', '!', '-e', '@DIR@/sick']").await;
     site.start_all().await.unwrap();
@@ -54,7 +54,7 @@ async fn a_service_that_stays_unhealthy_moves_after_one_short_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_change_excuses_failures_only_until_a_check_passes_after_its_hook() {
     let mut site = site(1, 1, &format!("start_timeout = '5m'{CHECKED}")).await;
     begin_change(&mut site).await;
@@ -76,7 +76,7 @@ async fn a_change_excuses_failures_only_until_a_check_passes_after_its_hook() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: needs root and iproute2"]
+#[ignore = "nightly: needs root and iproute2"]
 async fn a_change_does_not_excuse_a_lost_link() {
     let mut site = in_namespaces(1).await;
     on_first_node(

@@ -46,7 +46,7 @@ async fn move_in_vain(site: &Site) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_node_that_has_missed_the_good_value_takes_over_with_it() {
     let mut site = worked_on_one_node().await;
     site.operator.ok("put app/value invalid").await;
@@ -58,7 +58,7 @@ async fn a_node_that_has_missed_the_good_value_takes_over_with_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_value_that_fails_a_move_is_rejected_for_all_nodes() {
     let mut site = worked_on_one_node().await;
     site.start_all().await.unwrap();
@@ -89,7 +89,7 @@ async fn a_value_that_fails_a_move_is_rejected_for_all_nodes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_typo_in_the_template_of_every_node_prevents_no_takeover() {
     let settings = SETTINGS.replace(
         r#"format = "raw", key = "app/value""#,
@@ -126,7 +126,7 @@ async fn a_typo_in_the_template_of_every_node_prevents_no_takeover() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_service_that_takes_none_of_its_files_moves_only_by_force() {
     let mut site = site(1, 2, "").await;
     for node in 0..2 {
@@ -155,7 +155,7 @@ async fn a_service_that_takes_none_of_its_files_moves_only_by_force() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_harmless_change_of_another_set_is_not_rejected_with_a_bad_one() {
     let mut site = site(1, 2, "").await;
     let extra = "[[set]]\nname = 'extra'\nfolder = '@DIR@/extra'\nprefixes = ['extra/']\n\

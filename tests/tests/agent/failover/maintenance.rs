@@ -45,7 +45,7 @@ async fn outlast_lease(site: &Site) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: needs root, iproute2 and nginx"]
+#[ignore = "nightly: needs root, iproute2 and nginx"]
 async fn a_service_in_maintenance_keeps_its_address_without_nodes_and_agents() {
     let (mut site, address) = Site::with_nginx(2, 1, false).await.unwrap();
     site.start_all().await.unwrap();
@@ -88,7 +88,7 @@ async fn a_service_in_maintenance_keeps_its_address_without_nodes_and_agents() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn only_the_holder_or_force_ends_a_maintenance() {
     let options = ClusterOptions {
         nodes: 1,

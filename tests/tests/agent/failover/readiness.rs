@@ -19,7 +19,7 @@ hook.exec = ["sh", "-c", "echo $HOLDFAST_REVISION >>@DIR@/hooks"]
 "#;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn no_node_takes_over_with_older_files_than_the_holder() {
     let mut site = site(1, 2, "").await;
     let service = "cp app/current/app.env seen; exec sleep 100000";
@@ -98,7 +98,7 @@ async fn no_node_takes_over_with_older_files_than_the_holder() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn changes_neither_excuse_a_hanging_service_nor_keep_it_down() {
     let mut site = site(1, 2, "").await;
     let health =

@@ -7,7 +7,7 @@ use holdfast_tests::{harness::process::is_running, recovery};
 use super::{HEALTH, assert_has, site, until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_recovery_keeps_a_holder_that_needs_no_quorum() {
     let case = async |settings: &str, command: &str| {
         let mut site = site(2, 2, &format!("{settings}\n{HEALTH}")).await;

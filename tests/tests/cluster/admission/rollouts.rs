@@ -102,7 +102,7 @@ async fn ordinary_commands_end_a_rollout_or_leave_it_whole() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_step_waits_for_a_health_check_that_began_with_the_new_values() {
     let (cluster, admin) = start(1).await;
     admin.ok("put app/mode old").await;

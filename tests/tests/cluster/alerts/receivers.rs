@@ -43,7 +43,7 @@ async fn start_servers(folder: &Path, ports: [u16; 5]) -> Process {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: needs aiosmtpd"]
+#[ignore = "nightly: needs aiosmtpd"]
 async fn webhooks_and_mail_arrive_over_tls_and_credentials_stay_secret() {
     let ports @ [https, starttls, smtps, plain, http] = ports::free();
     let proxy = format!("http://ann:hunter%32@127.0.0.1:{http}");

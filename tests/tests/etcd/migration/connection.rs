@@ -9,7 +9,7 @@ use holdfast_tests::{
 use super::{Stores, TIMEOUT, single_member};
 
 #[tokio::test]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn tls_1_2_verifies_etcd_and_sends_the_client_certificate() {
     let arguments = vec!["--tls-max-version=TLS1.2".to_owned()];
     let mut stores = Stores::start_with(EtcdOptions {
@@ -78,7 +78,7 @@ async fn user_needs_only_to_read_the_prefix_and_logs_in_again() {
 }
 
 #[tokio::test]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn another_member_takes_over() {
     let mut stores = Stores::start_with(EtcdOptions {
         nodes: 3,

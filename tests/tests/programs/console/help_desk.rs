@@ -7,7 +7,7 @@ use holdfast_tests::operator::Operator;
 use super::{Console, HTML, Subject, until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: needs Chromium"]
+#[ignore = "nightly: needs Chromium"]
 async fn a_key_is_found_and_revealed_with_a_narrow_role_and_appears_in_both_reports() {
     let subject = Subject::start(1).await;
     let (browser, admin) = (&subject.browser, Operator::of(&subject.cluster));

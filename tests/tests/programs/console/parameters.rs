@@ -9,7 +9,7 @@ use super::{
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: needs Chromium"]
+#[ignore = "nightly: needs Chromium"]
 async fn edit_is_validated_reviewed_and_refused_after_a_concurrent_change() {
     let subject = Subject::start(1).await;
     let browser = &subject.browser;
@@ -69,7 +69,7 @@ async fn edit_is_validated_reviewed_and_refused_after_a_concurrent_change() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: needs Chromium"]
+#[ignore = "nightly: needs Chromium"]
 async fn any_key_and_value_is_escaped_and_passes_the_editor_unchanged() {
     let subject = Subject::start(1).await;
     let Subject {
@@ -113,7 +113,7 @@ async fn any_key_and_value_is_escaped_and_passes_the_editor_unchanged() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: needs Chromium"]
+#[ignore = "nightly: needs Chromium"]
 async fn dropped_file_is_imported_as_its_dry_run_has_shown() {
     let subject = Subject::start(1).await;
     let browser = &subject.browser;

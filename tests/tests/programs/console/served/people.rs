@@ -141,7 +141,7 @@ async fn two_people_at_once_have_their_own_rights_and_names() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: needs Chromium and oidc-provider"]
+#[ignore = "nightly: needs Chromium and oidc-provider"]
 async fn rights_follow_the_groups_and_end_with_the_session() {
     let company = Company::start().await;
     let mut provider = Provider::start(&company).await;

@@ -10,7 +10,7 @@ use super::{
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: needs Chromium and oidc-provider"]
+#[ignore = "nightly: needs Chromium and oidc-provider"]
 async fn wrong_tokens_are_refused_and_new_signing_keys_work() {
     let company = Company::start().await;
     let provider = Provider::start(&company).await;
