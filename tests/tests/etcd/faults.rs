@@ -34,7 +34,7 @@ async fn a_killed_leader_is_replaced_and_rejoins() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "nightly: slow"]
+#[ignore = "ci: slow"]
 async fn a_frozen_leader_is_replaced_and_steps_down_when_resumed() {
     run(Network::Loopback, async |scene| {
         let leader = scene.leader().await?;
