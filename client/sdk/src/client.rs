@@ -11,6 +11,7 @@ mod outage;
 mod renewal;
 #[cfg(feature = "blocking")]
 pub(crate) mod runtime;
+pub(crate) mod unary;
 
 use std::{
     fmt,

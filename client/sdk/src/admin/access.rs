@@ -9,7 +9,7 @@ use holdfast_proto::{
     v1,
 };
 
-use crate::{Client, ReadError, WriteError};
+use crate::{Client, ReadError, WriteError, transport::attempt::Attempt};
 
 /// Whether a client may renew its own certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -136,13 +136,8 @@ impl Client {
 impl AccessClient {
     /// Lists all roles, built-in ones first.
     pub async fn roles(&self) -> Result<Vec<AccessRole>, ReadError> {
-        let response = self
-            .client
-            .call(self.client.read_call(), |attempt| {
-                let request = attempt.request(v1::RoleListRequest {});
-                async move { attempt.access().role_list(request).await }
-            })
-            .await?;
+        let rpc = async |attempt: Attempt, request| attempt.access().role_list(request).await;
+        let response = self.client.send_read(&v1::RoleListRequest {}, rpc).await?;
         response.message.roles.into_iter().map(role).collect()
     }
 
@@ -180,12 +175,8 @@ impl AccessClient {
                 built_in: false,
             }),
         };
-        self.client
-            .call(self.client.write_call(), |attempt| {
-                let request = attempt.request(request.clone());
-                async move { attempt.access().role_set(request).await }
-            })
-            .await?;
+        let rpc = async |attempt: Attempt, request| attempt.access().role_set(request).await;
+        self.client.send_write(&request, rpc).await?;
         Ok(())
     }
 
@@ -207,12 +198,8 @@ impl AccessClient {
             }),
             remove: remove.iter().map(Rule::to_wire).collect(),
         };
-        self.client
-            .call(self.client.write_call(), |attempt| {
-                let request = attempt.request(request.clone());
-                async move { attempt.access().role_change(request).await }
-            })
-            .await?;
+        let rpc = async |attempt: Attempt, request| attempt.access().role_change(request).await;
+        self.client.send_write(&request, rpc).await?;
         Ok(())
     }
 
@@ -223,24 +210,15 @@ impl AccessClient {
             request: Some(write.id().into()),
             name: name.into(),
         };
-        self.client
-            .call(self.client.write_call(), |attempt| {
-                let request = attempt.request(request.clone());
-                async move { attempt.access().role_remove(request).await }
-            })
-            .await?;
+        let rpc = async |attempt: Attempt, request| attempt.access().role_remove(request).await;
+        self.client.send_write(&request, rpc).await?;
         Ok(())
     }
 
     /// Lists the granted roles of each identity.
     pub async fn grants(&self) -> Result<Vec<AccessGrant>, ReadError> {
-        let response = self
-            .client
-            .call(self.client.read_call(), |attempt| {
-                let request = attempt.request(v1::GrantListRequest {});
-                async move { attempt.access().grant_list(request).await }
-            })
-            .await?;
+        let rpc = async |attempt: Attempt, request| attempt.access().grant_list(request).await;
+        let response = self.client.send_read(&v1::GrantListRequest {}, rpc).await?;
         let grants = response.message.grants.into_iter();
         Ok(grants
             .map(|grant| AccessGrant {
@@ -266,12 +244,8 @@ impl AccessClient {
             add: owned(add),
             remove: owned(remove),
         };
-        self.client
-            .call(self.client.write_call(), |attempt| {
-                let request = attempt.request(request.clone());
-                async move { attempt.access().grant_change(request).await }
-            })
-            .await?;
+        let rpc = async |attempt: Attempt, request| attempt.access().grant_change(request).await;
+        self.client.send_write(&request, rpc).await?;
         Ok(())
     }
 
@@ -296,24 +270,16 @@ impl AccessClient {
             request: Some(write.id().into()),
             identity: identity.into(),
         };
-        self.client
-            .call(self.client.write_call(), |attempt| {
-                let request = attempt.request(request.clone());
-                async move { attempt.access().identity_revoke(request).await }
-            })
-            .await?;
+        let rpc = async |attempt: Attempt, request| attempt.access().identity_revoke(request).await;
+        self.client.send_write(&request, rpc).await?;
         Ok(())
     }
 
     /// Lists all identities with a certificate, and those that were revoked.
     pub async fn identities(&self) -> Result<Vec<AccessIdentity>, ReadError> {
-        let response = self
-            .client
-            .call(self.client.read_call(), |attempt| {
-                let request = attempt.request(v1::IdentityListRequest::default());
-                async move { attempt.access().identity_list(request).await }
-            })
-            .await?;
+        let request = v1::IdentityListRequest::default();
+        let rpc = async |attempt: Attempt, request| attempt.access().identity_list(request).await;
+        let response = self.client.send_read(&request, rpc).await?;
         let identities = response.message.identities.into_iter();
         Ok(identities
             .map(|known| AccessIdentity {
@@ -385,10 +351,8 @@ impl AccessClient {
             capability: capability.to_wire().into(),
             range: range.map(Into::into),
         };
-        let response = self.client.call(self.client.read_call(), |attempt| {
-            let request = attempt.request(request.clone());
-            async move { attempt.access().can(request).await }
-        });
+        let rpc = async |attempt: Attempt, request| attempt.access().can(request).await;
+        let response = self.client.send_read(&request, rpc);
         Ok(response.await?.message)
     }
 }

@@ -15,7 +15,7 @@ pub use self::{
 };
 use crate::{
     Client, Condition, Expected, Operation, PutOptions, ReadError, SecretPutOptions, Transaction,
-    WriteError,
+    WriteError, transport::attempt::Attempt,
 };
 
 /// Sets up alerts. Created by [`Client::alerts`].
@@ -179,12 +179,9 @@ impl AlertsClient {
 
     /// Lists the receivers by name.
     pub async fn list(&self) -> Result<Vec<ReceiverStatus>, ReadError> {
-        let response = self
-            .client
-            .call(self.client.read_call(), |attempt| async move {
-                let request = attempt.request(v1::ListReceiversRequest {});
-                attempt.monitoring().list_receivers(request).await
-            });
+        let rpc =
+            async |attempt: Attempt, request| attempt.monitoring().list_receivers(request).await;
+        let response = self.client.send_read(&v1::ListReceiversRequest {}, rpc);
         let receivers = response.await?.message.receivers.into_iter();
         let receivers = receivers.map(|wire| ReceiverStatus {
             name: wire.name,
@@ -206,12 +203,11 @@ impl AlertsClient {
         call.timeout = call.timeout.max(TEST_TIMEOUT);
         call.attempt_timeout = call.timeout;
         call.hedge = false;
-        let response = self.client.call(call, |attempt| async move {
-            let request = attempt.request(v1::TestAlertRequest {
-                receiver: name.to_string(),
-            });
-            attempt.monitoring().test_alert(request).await
-        });
+        let request = v1::TestAlertRequest {
+            receiver: name.to_string(),
+        };
+        let rpc = async |attempt: Attempt, request| attempt.monitoring().test_alert(request).await;
+        let response = self.client.send(call, &request, rpc);
         let deliveries = response.await?.message.deliveries.into_iter();
         let deliveries = deliveries.map(|wire| TestDelivery {
             node: wire.node,

@@ -141,15 +141,11 @@ impl AuditClient {
         // Logs of several hundred MiB may have to be transferred between nodes.
         call.attempt_timeout = call.timeout;
         call.hedge = false;
-        let response = self
-            .client
-            .call(call, |attempt| {
-                let request = attempt.request(v1::AuditVerifyRequest {
-                    member: member.map_or(0, |member| member.0),
-                });
-                async move { attempt.audit().verify(request).await }
-            })
-            .await?;
+        let request = v1::AuditVerifyRequest {
+            member: member.map_or(0, |member| member.0),
+        };
+        let rpc = async |attempt: Attempt, request| attempt.audit().verify(request).await;
+        let response = self.client.send(call, &request, rpc).await?;
         let reports = response.message.reports.into_iter();
         Ok(reports.map(AuditReport::from_wire).collect())
     }

@@ -11,12 +11,11 @@ use tonic::Streaming;
 pub use self::restore::{RestoreOptions, RestoredKey, RestoredKeys};
 use crate::{
     Client, ReadError, WriteError,
-    client::call::{Call, CallResponse},
+    client::call::Call,
     error::Failure,
     reason::{FailureClass, describe},
     transport::{
         attempt::Attempt,
-        header::HasHeader,
         node::{Needs, Route},
     },
 };
@@ -143,13 +142,9 @@ impl BackupClient {
             member: member.map_or(0, |member| member.0),
             copy,
         };
-        let response = self
-            .call(self.client.write_call(), |attempt| {
-                let request = attempt.request(request);
-                async move { attempt.backup().create(request).await }
-            })
-            .await?
-            .message;
+        let call = patient(self.client.write_call());
+        let rpc = async |attempt: Attempt, request| attempt.backup().create(request).await;
+        let response = self.client.send(call, &request, rpc).await?.message;
         let made = MadeBackup {
             backup: BackupFile::from_wire(response.backup.unwrap_or_default()),
             took: Duration::from_millis(response.took_ms),
@@ -159,12 +154,10 @@ impl BackupClient {
 
     /// Lists the backups of all members that respond.
     pub async fn list(&self) -> Result<Backups, ReadError> {
+        let rpc = async |attempt: Attempt, request| attempt.backup().list(request).await;
         let response = self
             .client
-            .call(self.client.read_call(), |attempt| {
-                let request = attempt.request(v1::ListBackupsRequest {});
-                async move { attempt.backup().list(request).await }
-            })
+            .send_read(&v1::ListBackupsRequest {}, rpc)
             .await?
             .message;
         Ok(Backups {
@@ -192,13 +185,9 @@ impl BackupClient {
             name: name.to_owned(),
             drill,
         };
-        let response = self
-            .call(self.client.read_call(), |attempt| {
-                let request = attempt.request(request.clone());
-                async move { attempt.backup().verify(request).await }
-            })
-            .await?
-            .message;
+        let call = patient(self.client.read_call());
+        let rpc = async |attempt: Attempt, request| attempt.backup().verify(request).await;
+        let response = self.client.send(call, &request, rpc).await?.message;
         Ok(VerifiedBackup {
             backup: BackupFile::from_wire(response.backup.unwrap_or_default()),
             keys: response.keys,
@@ -247,19 +236,14 @@ impl BackupClient {
         let waited = started.elapsed();
         Err(Failure::Unreachable { waited, last }.into())
     }
+}
 
-    /// Makes a call with enough time for the largest state, and without a hedge.
-    async fn call<T, A, F>(&self, mut call: Call, attempt: A) -> Result<CallResponse<T>, Failure>
-    where
-        T: HasHeader + Send + 'static,
-        A: Fn(Attempt) -> F + Sync,
-        F: Future<Output = Result<tonic::Response<T>, tonic::Status>> + Send,
-    {
-        call.timeout = call.timeout.max(CALL_TIMEOUT);
-        call.attempt_timeout = call.timeout;
-        call.hedge = false;
-        self.client.call(call, attempt).await
-    }
+/// Gives a call enough time for the largest state, and no hedge.
+fn patient(mut call: Call) -> Call {
+    call.timeout = call.timeout.max(CALL_TIMEOUT);
+    call.attempt_timeout = call.timeout;
+    call.hedge = false;
+    call
 }
 
 impl FetchedBackup {

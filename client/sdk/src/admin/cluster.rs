@@ -12,10 +12,10 @@ use crate::{
         rotation::{ClusterCa, Removed, Rotation},
         status::{ClusterInfo, Status},
     },
-    client::call::CallResponse,
+    client::{call::CallResponse, unary::Rpc},
     error::Failure,
     reason::{FailureClass, deadline_as_unknown, describe},
-    transport::{attempt::Attempt, node::Node},
+    transport::{attempt::Attempt, header::HasHeader, node::Node},
 };
 
 /// Administers the cluster. Created by [`Client::cluster`].
@@ -110,26 +110,18 @@ impl Client {
 impl ClusterClient {
     /// Returns the status as seen by the first node that responds. Needs no majority.
     pub async fn status(&self) -> Result<Status, ReadError> {
-        let response = self
-            .client
-            .call(self.client.read_call(), |attempt| {
-                let request = attempt.request(v1::StatusRequest { local: false });
-                async move { attempt.cluster().status(request).await }
-            })
-            .await?;
+        let request = v1::StatusRequest { local: false };
+        let rpc = async |attempt: Attempt, request| attempt.cluster().status(request).await;
+        let response = self.client.send_read(&request, rpc).await?;
         Ok(Status::from_wire(response.message))
     }
 
     /// Returns what people need to know about the cluster apart from its [status](Self::status). Empty without a role, and
     /// from older nodes.
     pub async fn info(&self) -> Result<ClusterInfo, ReadError> {
-        let response = self
-            .client
-            .call(self.client.read_call(), |attempt| {
-                let request = attempt.request(v1::StatusRequest { local: true });
-                async move { attempt.cluster().status(request).await }
-            })
-            .await?;
+        let request = v1::StatusRequest { local: true };
+        let rpc = async |attempt: Attempt, request| attempt.cluster().status(request).await;
+        let response = self.client.send_read(&request, rpc).await?;
         Ok(ClusterInfo {
             name: response.message.cluster_name,
             notices: response.message.notices,
@@ -195,12 +187,10 @@ impl ClusterClient {
 
     /// Lists the members.
     pub async fn member_list(&self) -> Result<Members, ReadError> {
+        let rpc = async |attempt: Attempt, request| attempt.cluster().member_list(request).await;
         let response = self
             .client
-            .call(self.client.read_call(), |attempt| {
-                let request = attempt.request(v1::MemberListRequest {});
-                async move { attempt.cluster().member_list(request).await }
-            })
+            .send_read(&v1::MemberListRequest {}, rpc)
             .await?
             .message;
         self.client.nodes().apply_members(&response);
@@ -234,14 +224,8 @@ impl ClusterClient {
             ttl_ms: ttl.as_millis() as u64,
             name: name.unwrap_or_default().to_owned(),
         };
-        let response = self
-            .client
-            .call(self.client.write_call(), |attempt| {
-                let request = attempt.request(request.clone());
-                async move { attempt.cluster().create_token(request).await }
-            })
-            .await?
-            .message;
+        let rpc = async |attempt: Attempt, request| attempt.cluster().create_token(request).await;
+        let response = self.client.send_write(&request, rpc).await?.message;
         Ok(JoinToken {
             token: response.token,
             expires_at: Timestamp::from_millis(response.expires_at_ms),
@@ -255,12 +239,8 @@ impl ClusterClient {
             request: Some(write.id().into()),
             id: id.0,
         };
-        self.change(|attempt| {
-            let request = attempt.request(request.clone());
-            async move { attempt.cluster().demote(request).await }
-        })
-        .await
-        .map(drop)
+        let rpc = async |attempt: Attempt, request| attempt.cluster().demote(request).await;
+        self.change(&request, rpc).await.map(drop)
     }
 
     /// Promotes a learner or a standby to a voter.
@@ -270,12 +250,8 @@ impl ClusterClient {
             request: Some(write.id().into()),
             id: id.0,
         };
-        self.change(|attempt| {
-            let request = attempt.request(request.clone());
-            async move { attempt.cluster().promote(request).await }
-        })
-        .await
-        .map(drop)
+        let rpc = async |attempt: Attempt, request| attempt.cluster().promote(request).await;
+        self.change(&request, rpc).await.map(drop)
     }
 
     /// Removes a member permanently. Its id is never reused.
@@ -308,12 +284,11 @@ impl ClusterClient {
 
     /// Returns the CA in use and the progress of its replacement.
     pub async fn ca(&self) -> Result<ClusterCa, ReadError> {
+        let rpc =
+            async |attempt: Attempt, request| attempt.cluster().authority_status(request).await;
         let response = self
             .client
-            .call(self.client.read_call(), |attempt| {
-                let request = attempt.request(v1::AuthorityStatusRequest {});
-                async move { attempt.cluster().authority_status(request).await }
-            })
+            .send_read(&v1::AuthorityStatusRequest {}, rpc)
             .await?
             .message;
         Ok(ClusterCa {
@@ -331,12 +306,9 @@ impl ClusterClient {
         let request = v1::ReplaceAuthorityRequest {
             request: Some(write.id().into()),
         };
-        let response = self
-            .change(|attempt| {
-                let request = attempt.request(request.clone());
-                async move { attempt.cluster().replace_authority(request).await }
-            })
-            .await?;
+        let rpc =
+            async |attempt: Attempt, request| attempt.cluster().replace_authority(request).await;
+        let response = self.change(&request, rpc).await?;
         Ok(Rotation::from_wire(
             response.message.rotation.unwrap_or_default(),
         ))
@@ -362,22 +334,15 @@ impl ClusterClient {
             intent: intent.into(),
             generation,
         };
-        let response = self
-            .change(|attempt| {
-                let request = attempt.request(request.clone());
-                async move { attempt.cluster().retire_authority(request).await }
-            })
-            .await?;
+        let rpc =
+            async |attempt: Attempt, request| attempt.cluster().retire_authority(request).await;
+        let response = self.change(&request, rpc).await?;
         Ok(Timestamp::from_millis(response.message.retired_at_ms))
     }
 
     async fn removed(&self, request: v1::RemoveRequest) -> Result<v1::RemoveResponse, WriteError> {
-        let response = self
-            .change(|attempt| {
-                let request = attempt.request(request.clone());
-                async move { attempt.cluster().remove(request).await }
-            })
-            .await?;
+        let rpc = async |attempt: Attempt, request| attempt.cluster().remove(request).await;
+        let response = self.change(&request, rpc).await?;
         Ok(response.message)
     }
 
@@ -386,27 +351,23 @@ impl ClusterClient {
         let request = v1::TransferLeaderRequest {
             to: to.map_or(0, |id| id.0),
         };
-        let response = self
-            .change(|attempt| {
-                let request = attempt.request(request);
-                async move { attempt.cluster().transfer_leader(request).await }
-            })
-            .await?;
+        let rpc =
+            async |attempt: Attempt, request| attempt.cluster().transfer_leader(request).await;
+        let response = self.change(&request, rpc).await?;
         Ok(NodeId(response.message.leader))
     }
 
     /// Makes a call that changes membership or leadership. It may take long, and is not hedged.
-    async fn change<T, A, F>(&self, attempt: A) -> Result<CallResponse<T>, WriteError>
-    where
-        T: crate::transport::header::HasHeader + Send + 'static,
-        A: Fn(Attempt) -> F + Sync,
-        F: Future<Output = Result<tonic::Response<T>, tonic::Status>> + Send,
-    {
+    async fn change<M: Clone + Sync, T: HasHeader + Send + 'static>(
+        &self,
+        message: &M,
+        rpc: impl Rpc<M, T>,
+    ) -> Result<CallResponse<T>, WriteError> {
         let mut call = self.client.write_call();
         call.attempt_timeout = call.timeout;
         call.hedge = false;
-        let attempt = |next| attempt(next).map_err(deadline_as_unknown);
-        Ok(self.client.call(call, attempt).await?)
+        let rpc = |attempt, request| rpc(attempt, request).map_err(deadline_as_unknown);
+        Ok(self.client.send(call, message, rpc).await?)
     }
 }
 

@@ -18,7 +18,10 @@ pub use self::{
     report::{Report, ReportItem, ReportState, ReportedOverride, Subject},
     reporter::{Reporter, ReporterStatus},
 };
-use crate::{Client, Consistency, ReadError, WriteError, transport::node::Needs};
+use crate::{
+    Client, Consistency, ReadError, WriteError,
+    transport::{attempt::Attempt, node::Needs},
+};
 
 /// Reads the reports of the fleet. Created by [`Client::fleet`].
 ///
@@ -155,13 +158,8 @@ impl FleetClient {
         if consistency == Consistency::Local {
             call.needs = Needs::Node;
         }
-        let response = self
-            .client
-            .call(call, |attempt| {
-                let request = attempt.request(message.clone());
-                async move { attempt.fleet().list(request).await }
-            })
-            .await?;
+        let rpc = async |attempt: Attempt, request| attempt.fleet().list(request).await;
+        let response = self.client.send(call, &message, rpc).await?;
         Ok(response.message)
     }
 
@@ -181,13 +179,8 @@ impl FleetClient {
             stale: options.stale,
             request: Some(write.id().into()),
         };
-        let response = self
-            .client
-            .call(self.client.write_call(), |attempt| {
-                let request = attempt.request(message.clone());
-                async move { attempt.fleet().forget(request).await }
-            })
-            .await?;
+        let rpc = async |attempt: Attempt, request| attempt.fleet().forget(request).await;
+        let response = self.client.send_write(&message, rpc).await?;
         Ok(response.message.forgotten)
     }
 
@@ -202,12 +195,10 @@ impl FleetClient {
 
     /// Lists the identities that may sign emergency overrides: `client/NAME`.
     pub async fn administrators(&self) -> Result<Vec<String>, ReadError> {
+        let rpc = async |attempt: Attempt, request| attempt.fleet().administrators(request).await;
         let response = self
             .client
-            .call(self.client.read_call(), |attempt| {
-                let request = attempt.request(v1::FleetAdministratorsRequest {});
-                async move { attempt.fleet().administrators(request).await }
-            })
+            .send_read(&v1::FleetAdministratorsRequest {}, rpc)
             .await?;
         Ok(response.message.identities)
     }

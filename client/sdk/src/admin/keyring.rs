@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use holdfast_proto::{NodeId, RequestId, Timestamp, v1};
 
-use crate::{Client, ReadError, WriteError};
+use crate::{Client, ReadError, WriteError, transport::attempt::Attempt};
 
 /// Administers the keyring. Created by [`Client::keyring`].
 ///
@@ -147,12 +147,10 @@ impl Client {
 impl KeyringClient {
     /// Returns the status of the keyring.
     pub async fn status(&self) -> Result<KeyringStatus, ReadError> {
+        let rpc = async |attempt: Attempt, request| attempt.keyring().status(request).await;
         let response = self
             .client
-            .call(self.client.read_call(), |attempt| {
-                let request = attempt.request(v1::KeyringStatusRequest {});
-                async move { attempt.keyring().status(request).await }
-            })
+            .send_read(&v1::KeyringStatusRequest {}, rpc)
             .await?
             .message;
         Ok(KeyringStatus {
@@ -187,25 +185,19 @@ impl KeyringClient {
             threshold: new.threshold,
             replaces: new.replaces,
         };
-        let response = self
-            .client
-            .call(self.client.write_call(), |attempt| {
-                let request = attempt.request(request.clone());
-                async move { attempt.keyring().init_recovery(request).await }
-            })
-            .await?;
+        let rpc = async |attempt: Attempt, request| attempt.keyring().init_recovery(request).await;
+        let response = self.client.send_write(&request, rpc).await?;
         Ok(response.message.epoch)
     }
 
     /// Requests a challenge for the current recovery key.
     pub async fn challenge_recovery(&self) -> Result<RecoveryChallenge, ReadError> {
         // Sent to the leader, since only the node that issued a challenge may know it.
+        let rpc =
+            async |attempt: Attempt, request| attempt.keyring().challenge_recovery(request).await;
         let response = self
             .client
-            .call(self.client.write_call(), |attempt| {
-                let request = attempt.request(v1::ChallengeRecoveryRequest {});
-                async move { attempt.keyring().challenge_recovery(request).await }
-            })
+            .send_write(&v1::ChallengeRecoveryRequest {}, rpc)
             .await?
             .message;
         Ok(RecoveryChallenge {
@@ -240,12 +232,9 @@ impl KeyringClient {
             challenge,
             proof,
         };
-        self.client
-            .call(self.client.write_call(), |attempt| {
-                let request = attempt.request(request.clone());
-                async move { attempt.keyring().verify_recovery(request).await }
-            })
-            .await?;
+        let rpc =
+            async |attempt: Attempt, request| attempt.keyring().verify_recovery(request).await;
+        self.client.send_write(&request, rpc).await?;
         Ok(())
     }
 
@@ -257,13 +246,8 @@ impl KeyringClient {
             request: Some(write.id().into()),
             reason: reason.into(),
         };
-        let response = self
-            .client
-            .call(self.client.write_call(), |attempt| {
-                let request = attempt.request(request.clone());
-                async move { attempt.keyring().rotate(request).await }
-            })
-            .await?;
+        let rpc = async |attempt: Attempt, request| attempt.keyring().rotate(request).await;
+        let response = self.client.send_write(&request, rpc).await?;
         Ok(response.message.epoch)
     }
 }

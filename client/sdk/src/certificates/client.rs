@@ -8,8 +8,10 @@ use super::{
     CertificatePurpose, CertificateSettings, KeyUri, KeyedCertificate,
 };
 use crate::{
-    Client, Entry, RangeOptions, ReadError, Reason, RevealOptions, WriteError, client::call::Call,
-    kv::entry::InvalidResponse, transport::attempt::Attempt,
+    Client, Entry, RangeOptions, ReadError, Reason, RevealOptions, WriteError,
+    client::{call::Call, unary::Rpc},
+    kv::entry::InvalidResponse,
+    transport::attempt::Attempt,
 };
 
 /// Operations on certificates. Created by [`Client::certificates`].
@@ -173,27 +175,17 @@ impl CertificatesClient {
         request.request = Some(write.id().into());
         request.reuse_retired = self.reuses_retired;
         let call = self.client.write_call();
-        self.write(call, request, async |attempt, request| {
-            attempt.certificates().import(request).await
-        })
-        .await
+        let rpc = async |attempt: Attempt, request| attempt.certificates().import(request).await;
+        self.write(call, request, rpc).await
     }
 
-    pub(super) async fn write<M, F>(
+    pub(super) async fn write<M: Clone + Sync>(
         &self,
         call: Call,
         message: M,
-        send: impl Fn(Attempt, tonic::Request<M>) -> F + Sync,
-    ) -> Result<CertificateWritten, WriteError>
-    where
-        M: Clone + Sync,
-        F: Future<Output = Result<tonic::Response<v1::CertificateResponse>, tonic::Status>> + Send,
-    {
-        let sent = self.client.call(call, |attempt| {
-            let request = attempt.request(message.clone());
-            send(attempt, request)
-        });
-        let response = sent.await?.message;
+        rpc: impl Rpc<M, v1::CertificateResponse>,
+    ) -> Result<CertificateWritten, WriteError> {
+        let response = self.client.send(call, &message, rpc).await?.message;
         let text = |text: String| (!text.is_empty()).then_some(text);
         Ok(CertificateWritten {
             revision: Revision::new(response.revision).ok_or(InvalidResponse("revision"))?,

@@ -13,6 +13,7 @@ use crate::{
     Consistency, WriteError,
     client::call::Call,
     kv::if_absent::{create_unless, key_exists},
+    transport::attempt::Attempt,
 };
 
 /// What the cluster issues or requests a certificate for. Fields that are not set stay as they were.
@@ -54,10 +55,8 @@ impl CertificatesClient {
         let call = self.key_generation_call(name).await?;
         let write = self.client.begin_write();
         let request = certificate.into_wire(name, profile, write.id().into());
-        self.write(call, request, async |attempt, request| {
-            attempt.certificates().issue(request).await
-        })
-        .await
+        let rpc = async |attempt: Attempt, request| attempt.certificates().issue(request).await;
+        self.write(call, request, rpc).await
     }
 
     /// Like [`issue_with`](Self::issue_with), but refused if the certificate exists. Nodes of earlier releases replace it.
@@ -74,10 +73,8 @@ impl CertificatesClient {
             only_new: true,
             ..certificate.into_wire(name, profile, write.id().into())
         };
-        self.write(call, request, async |attempt, request| {
-            attempt.certificates().issue(request).await
-        })
-        .await
+        let rpc = async |attempt: Attempt, request| attempt.certificates().issue(request).await;
+        self.write(call, request, rpc).await
     }
 
     /// Issues a certificate unless one has this name, like [`crate::Client::put_if_absent`]. The creation may take two minutes.
@@ -116,10 +113,8 @@ impl CertificatesClient {
         let call = self.key_generation_call(name).await?;
         let write = self.client.begin_write();
         let request = certificate.into_wire(name, profile, write.id().into());
-        self.write(call, request, async |attempt, request| {
-            attempt.certificates().request(request).await
-        })
-        .await
+        let rpc = async |attempt: Attempt, request| attempt.certificates().request(request).await;
+        self.write(call, request, rpc).await
     }
 
     /// An older node would ignore a profile.
@@ -157,10 +152,8 @@ impl CertificatesClient {
             name: name.to_string(),
             note: note.to_owned(),
         };
-        self.write(call, request, async |attempt, request| {
-            attempt.certificates().renew(request).await
-        })
-        .await
+        let rpc = async |attempt: Attempt, request| attempt.certificates().renew(request).await;
+        self.write(call, request, rpc).await
     }
 
     /// The search for an RSA key takes a random time, often seconds, and a second node would only start its own. So the

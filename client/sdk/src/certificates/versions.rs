@@ -4,7 +4,9 @@ use holdfast_model::certificate::{CertificatePurpose, CertificateSettings, is_pr
 use holdfast_proto::{Key, KeyRange, Revision, v1};
 
 use super::{CertificateName, CertificatePart as Part, CertificateWritten, CertificatesClient};
-use crate::{DeleteOptions, DestroyOptions, RangeOptions, Reason, WriteError};
+use crate::{
+    DeleteOptions, DestroyOptions, RangeOptions, Reason, WriteError, transport::attempt::Attempt,
+};
 
 /// A version of a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,10 +31,8 @@ impl CertificatesClient {
         let mut request = version_request(name, to, note, write.id().into());
         request.reuse_retired = self.reuses_retired;
         let call = self.client.write_call();
-        self.write(call, request, async |attempt, request| {
-            attempt.certificates().rollback(request).await
-        })
-        .await
+        let rpc = async |attempt: Attempt, request| attempt.certificates().rollback(request).await;
+        self.write(call, request, rpc).await
     }
 
     /// Adds a version to the revocation list of the service CA, by default all that the history knows. If the one in use is
@@ -46,10 +46,8 @@ impl CertificatesClient {
         let write = self.client.begin_write();
         let request = version_request(name, version, note, write.id().into());
         let call = self.client.write_call();
-        self.write(call, request, async |attempt, request| {
-            attempt.certificates().revoke(request).await
-        })
-        .await
+        let rpc = async |attempt: Attempt, request| attempt.certificates().revoke(request).await;
+        self.write(call, request, rpc).await
     }
 
     /// Discards a pending signing request and destroys its private key. Returns whether there was one.

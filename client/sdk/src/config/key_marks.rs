@@ -21,7 +21,7 @@ use holdfast_model::lost_key::KeyId;
 use holdfast_proto::v1;
 use holdfast_seal::transit::digest;
 
-use crate::{Client, Key, Mirror, ReadError, guarded_fs};
+use crate::{Client, Key, Mirror, ReadError, guarded_fs, transport::attempt::Attempt};
 
 /// The marks of one named key or certificate. All handles of a client share them.
 #[derive(Clone)]
@@ -123,11 +123,8 @@ impl KeyMarks {
             reported: reported.unwrap_or(0),
             ..request
         };
-        let response = self.client.call(self.client.write_call(), |attempt| {
-            let request = attempt.request(request.clone());
-            async move { attempt.lost_keys().offer(request).await }
-        });
-        let answer = response.await?.message;
+        let rpc = async |attempt: Attempt, request| attempt.lost_keys().offer(request).await;
+        let answer = self.client.send_write(&request, rpc).await?.message;
         let mut marks = marks.lock().await;
         // The answer does not cover a use since the request.
         if let Some(mark) = marks.get_mut(id).filter(|it| Some(it.reported) == reported) {

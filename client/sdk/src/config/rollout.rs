@@ -12,6 +12,7 @@ use holdfast_proto::{Key, KeyError, KeyRange, Revision, Value, v1};
 use crate::{
     Client, Found, RangeOptions, ReadError, Secret, Transaction, WriteError,
     kv::{entry::Entry, secret::stage},
+    transport::attempt::Attempt,
 };
 
 /// Starts, shows and stops rollouts of configurations.
@@ -207,12 +208,11 @@ impl RolloutsClient {
 
     /// Fails if a member that answers does not support rollouts.
     async fn check_members(&self) -> Result<(), RolloutError> {
+        let request = v1::StatusRequest { local: false };
+        let rpc = async |attempt: Attempt, request| attempt.cluster().status(request).await;
         let response = self
             .client
-            .call(self.client.read_call(), |attempt| {
-                let request = attempt.request(v1::StatusRequest { local: false });
-                async move { attempt.cluster().status(request).await }
-            })
+            .send_read(&request, rpc)
             .await
             .map_err(ReadError::from)?;
         let mut members = response.message.members.into_iter();

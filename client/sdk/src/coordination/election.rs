@@ -110,13 +110,8 @@ impl Election {
         let request = v1::LeaderRequest {
             name: self.name.clone(),
         };
-        let response = self
-            .client
-            .call(self.client.read_call(), |attempt| {
-                let request = attempt.request(request.clone());
-                async move { attempt.lock().leader(request).await }
-            })
-            .await?;
+        let rpc = async |attempt: Attempt, request| attempt.lock().leader(request).await;
+        let response = self.client.send_read(&request, rpc).await?;
         Ok(response.message.leader.map(Entry::from_wire).transpose()?)
     }
 
@@ -143,12 +138,8 @@ impl Leadership {
             token: self.token().get(),
             value: Some(value.into().into()),
         };
-        let response = client
-            .call(client.write_call(), |attempt| {
-                let request = attempt.request(request.clone());
-                async move { attempt.lock().proclaim(request).await }
-            })
-            .await?;
+        let rpc = async |attempt: Attempt, request| attempt.lock().proclaim(request).await;
+        let response = client.send_write(&request, rpc).await?;
         Ok(Revision::new(response.message.revision).ok_or(InvalidResponse("revision"))?)
     }
 

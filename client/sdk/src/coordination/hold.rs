@@ -8,23 +8,24 @@
 //!    see [`crate::Lease`].
 
 use std::{
-    future::Future,
     sync::atomic::{AtomicBool, Ordering},
     time::{Duration, Instant},
 };
 
 use bytes::Bytes;
 use holdfast_proto::{Key, Revision, v1};
-use tonic::{Request, Response, Status};
+use tonic::{Response, Status};
 
 use crate::{
     Client, Lease, LockError, LockOptions, WriteError,
-    client::call::{Call, CallResponse},
+    client::{
+        call::{Call, CallResponse},
+        unary::Rpc,
+    },
     error::Failure,
     kv::entry::InvalidResponse,
     reason::Reason,
     transport::{
-        attempt::Attempt,
         header::HasHeader,
         node::{Needs, Route},
     },
@@ -95,11 +96,10 @@ impl Hold {
 
     /// Releases the lock and waits for the confirmation. [`LockError::Lost`]: it had already been
     /// lost.
-    pub(crate) async fn release<A, F>(mut self, ask: A) -> Result<(), LockError>
-    where
-        A: Fn(Attempt, Request<v1::LockReleaseRequest>) -> F + Sync,
-        F: Future<Output = Result<Response<v1::LockReleaseResponse>, Status>> + Send,
-    {
+    pub(crate) async fn release(
+        mut self,
+        ask: impl Rpc<v1::LockReleaseRequest, v1::LockReleaseResponse>,
+    ) -> Result<(), LockError> {
         let write = self.client.begin_write();
         let request = v1::LockReleaseRequest {
             request: Some(write.id().into()),
@@ -109,10 +109,7 @@ impl Hold {
         };
         let response = self
             .client
-            .call(self.client.write_call(), |attempt| {
-                let request = attempt.request(request.clone());
-                ask(attempt, request)
-            })
+            .send_write(&request, ask)
             .await
             .map_err(WriteError::from)?;
         self.revoke_on_drop = false;
@@ -135,19 +132,13 @@ impl Drop for Hold {
 
 impl Client {
     /// Acquires a lock within `options.wait`; `ask` sends a request.
-    pub(crate) async fn acquire<T, M, A, F>(
+    pub(crate) async fn acquire<M: Clone + Sync, T: LockResponse + Send + 'static>(
         &self,
         name: &str,
         options: LockOptions,
         message: impl Fn(LockRequest) -> M,
-        ask: A,
-    ) -> Result<Hold, LockError>
-    where
-        T: LockResponse + Send + 'static,
-        M: Clone + Sync,
-        A: Fn(Attempt, Request<M>) -> F + Sync,
-        F: Future<Output = Result<Response<T>, Status>> + Send,
-    {
+        ask: impl Rpc<M, T>,
+    ) -> Result<Hold, LockError> {
         let lease = self.grant_lease(options.ttl).await?;
         let mut queued = QueuedRequest::new(lease, name, options.wait);
         loop {

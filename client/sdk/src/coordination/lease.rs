@@ -10,7 +10,10 @@ use holdfast_proto::{Key, LeaseId, v1};
 use tokio::{runtime::Handle, sync::watch, task::AbortHandle};
 use tonic::{Response, Status};
 
-use crate::{Client, ReadError, WriteError, error::Failure, kv::entry::InvalidResponse};
+use crate::{
+    Client, ReadError, WriteError, error::Failure, kv::entry::InvalidResponse,
+    transport::attempt::Attempt,
+};
 
 /// A lease that is renewed while a clone of it exists. After the last one is dropped, the store
 /// deletes the lease and its keys when [`Lease::ttl`] has passed; [`Lease::revoke`] deletes them at
@@ -86,13 +89,8 @@ impl Client {
             ttl_ms: ttl.as_millis() as u64,
         };
         let mut sent_at = Instant::now();
-        let response = self
-            .call(self.write_call(), |attempt| {
-                let request = attempt.request(request.clone());
-                async move { attempt.lease().grant(request).await }
-            })
-            .await?
-            .message;
+        let rpc = async |attempt: Attempt, request| attempt.lease().grant(request).await;
+        let response = self.send_write(&request, rpc).await?.message;
         let id = LeaseId::new(response.lease).ok_or(InvalidResponse("lease"))?;
         let ttl = Duration::from_millis(response.ttl_ms);
         // Any attempt may have been the one that was applied, so after a long wait only a renewal tells the time left.
@@ -123,12 +121,8 @@ impl Client {
             request: Some(write.id().into()),
             lease: id.get(),
         };
-        let response = self
-            .call(self.write_call(), |attempt| {
-                let request = attempt.request(request.clone());
-                async move { attempt.lease().revoke(request).await }
-            })
-            .await?;
+        let rpc = async |attempt: Attempt, request| attempt.lease().revoke(request).await;
+        let response = self.send_write(&request, rpc).await?;
         Ok(response.message.deleted)
     }
 
@@ -138,13 +132,8 @@ impl Client {
             lease: id.get(),
             keys: true,
         };
-        let response = self
-            .call(self.read_call(), |attempt| {
-                let request = attempt.request(request);
-                async move { attempt.lease().time_to_live(request).await }
-            })
-            .await?
-            .message;
+        let rpc = async |attempt: Attempt, request| attempt.lease().time_to_live(request).await;
+        let response = self.send_read(&request, rpc).await?.message;
         if response.ttl_ms == 0 {
             return Ok(None);
         }
@@ -158,12 +147,8 @@ impl Client {
 
     /// Lists all leases.
     pub async fn leases(&self) -> Result<Vec<LeaseId>, ReadError> {
-        let response = self
-            .call(self.read_call(), |attempt| {
-                let request = attempt.request(v1::LeaseListRequest {});
-                async move { attempt.lease().list(request).await }
-            })
-            .await?;
+        let rpc = async |attempt: Attempt, request| attempt.lease().list(request).await;
+        let response = self.send_read(&v1::LeaseListRequest {}, rpc).await?;
         Ok(response
             .message
             .leases

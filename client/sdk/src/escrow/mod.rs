@@ -28,7 +28,7 @@ use holdfast_proto::{Key, v1};
 use self::older::is_unknown;
 use crate::{
     Client, Consistency, Expected, PutOptions, ReadError, Secret, SecretPutOptions, WriteError,
-    transport::node::Needs,
+    transport::{attempt::Attempt, node::Needs},
 };
 
 /// Deposits and finds secrets of machines. Created by [`Client::escrow`].
@@ -107,10 +107,9 @@ impl EscrowClient {
     /// Lists the problems of all machines that are not revoked, by kind and name. Needs `list` on `escrow/`.
     pub async fn report(&self, max_age: Duration) -> Result<Vec<EscrowProblem>, ReadError> {
         let max_age_ms = max_age.as_millis().try_into().unwrap_or(u64::MAX);
-        let response = self.client.call(self.client.read_call(), |attempt| {
-            let request = attempt.request(v1::EscrowReportRequest { max_age_ms });
-            async move { attempt.escrow().report(request).await }
-        });
+        let request = v1::EscrowReportRequest { max_age_ms };
+        let rpc = async |attempt: Attempt, request| attempt.escrow().report(request).await;
+        let response = self.client.send_read(&request, rpc);
         match response.await.map_err(ReadError::from) {
             Err(ReadError::Refused { reason, .. }) if is_unknown(&reason) => {
                 self.report_from_listing(max_age).await
@@ -129,10 +128,8 @@ impl EscrowClient {
         machine: &str,
         request: &v1::EscrowCheckInRequest,
     ) -> Result<v1::EscrowCheckInResponse, WriteError> {
-        let response = self.client.call(self.client.write_call(), |attempt| {
-            let request = attempt.request(request.clone());
-            async move { attempt.escrow().check_in(request).await }
-        });
+        let rpc = async |attempt: Attempt, request| attempt.escrow().check_in(request).await;
+        let response = self.client.send_write(request, rpc);
         match response.await.map_err(WriteError::from) {
             Err(WriteError::Refused { reason, .. }) if is_unknown(&reason) => {
                 self.check_in_with_markers(machine, request).await
@@ -152,10 +149,8 @@ impl EscrowClient {
             request.set_consistency(v1::Consistency::Local);
             call.needs = Needs::Node;
         }
-        let response = self.client.call(call, |attempt| {
-            let request = attempt.request(request.clone());
-            async move { attempt.escrow().find(request).await }
-        });
+        let rpc = async |attempt: Attempt, request| attempt.escrow().find(request).await;
+        let response = self.client.send(call, &request, rpc);
         match response.await.map_err(ReadError::from) {
             Err(ReadError::Refused { reason, .. }) if is_unknown(&reason) => {
                 self.find_in_listing(&request).await

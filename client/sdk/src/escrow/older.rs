@@ -6,7 +6,7 @@ use holdfast_model::escrow::{self, FOLDER, Facts, Heard, Listed, Machine, Machin
 use holdfast_proto::{KeyRange, Timestamp, access::Capability, v1};
 
 use super::{Deposit, EscrowClient, EscrowProblem};
-use crate::{Entry, RangeOptions, ReadError, Reason, WriteError};
+use crate::{Entry, RangeOptions, ReadError, Reason, WriteError, transport::attempt::Attempt};
 
 /// Whether a node has refused a method that it does not have.
 pub(super) fn is_unknown(reason: &Reason) -> bool {
@@ -37,11 +37,12 @@ impl EscrowClient {
         &self,
         max_age: Duration,
     ) -> Result<Vec<EscrowProblem>, ReadError> {
-        let response = self.client.call(self.client.read_call(), |attempt| {
-            let request = attempt.request(v1::DepositorsRequest {});
-            async move { attempt.access().depositors(request).await }
-        });
-        let depositors = response.await?.message;
+        let rpc = async |attempt: Attempt, request| attempt.access().depositors(request).await;
+        let depositors = self
+            .client
+            .send_read(&v1::DepositorsRequest {}, rpc)
+            .await?
+            .message;
         let (machines, _) = self.list(vec![FOLDER.into()]).await?;
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         let oldest = Timestamp::from_millis(now.saturating_sub(max_age).as_millis() as u64);

@@ -7,7 +7,7 @@ use prost::Message as _;
 use super::Change;
 use crate::{
     Client, Key, Operation, Reason, Secret, Transacted, Transaction, WriteError,
-    kv::rollback::BATCHES_TIMEOUT, limits,
+    kv::rollback::BATCHES_TIMEOUT, limits, transport::attempt::Attempt,
 };
 
 /// The changes of one revision.
@@ -77,11 +77,8 @@ impl<'a> Batch<'a> {
             }
             let mut call = client.read_call().carrying(request.encoded_len());
             call.timeout = call.timeout.max(BATCHES_TIMEOUT);
-            let checked = client.call(call, |attempt| {
-                let request = attempt.request(request.clone());
-                async move { attempt.kv().check(request).await }
-            });
-            checked.await?;
+            let rpc = async |attempt: Attempt, request| attempt.kv().check(request).await;
+            client.send(call, &request, rpc).await?;
         }
         Ok(())
     }

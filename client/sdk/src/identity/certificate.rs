@@ -9,6 +9,7 @@ use holdfast_proto::{Timestamp, v1};
 use crate::{
     AccessClient, IssuedCertificate, ReadError, Reason, WriteError,
     admin::access::{Renewal, time},
+    transport::attempt::Attempt,
 };
 
 /// A certificate of a client and its renewals, which all have the same key.
@@ -58,11 +59,8 @@ impl AccessClient {
             Renewal::Allowed => v1::Renewal::Allowed,
             Renewal::Temporary => v1::Renewal::Temporary,
         });
-        let response = self.client.call(self.client.write_call(), |attempt| {
-            let request = attempt.request(request.clone());
-            async move { attempt.access().identity_issue(request).await }
-        });
-        let response = response.await?.message;
+        let rpc = async |attempt: Attempt, request| attempt.access().identity_issue(request).await;
+        let response = self.client.send_write(&request, rpc).await?.message;
         Ok(IssuedCertificate {
             certificate: response.certificate,
             authority: response.authority,
@@ -83,10 +81,8 @@ impl AccessClient {
 
     /// Revokes the certificate of this client, which must be from a sign-in. Other sessions of the person continue.
     pub async fn sign_out(&self) -> Result<(), WriteError> {
-        let response = self.client.call(self.client.write_call(), |attempt| {
-            let request = attempt.request(v1::SignOutRequest {});
-            async move { attempt.access().sign_out(request).await }
-        });
+        let rpc = async |attempt: Attempt, request| attempt.access().sign_out(request).await;
+        let response = self.client.send_write(&v1::SignOutRequest {}, rpc);
         match response.await.map_err(WriteError::from) {
             // It is revoked already, perhaps by an earlier attempt.
             Ok(_) | Err(WriteError::Denied { .. }) => Ok(()),
@@ -97,13 +93,12 @@ impl AccessClient {
     /// Lists the certificates of an identity (`client/NAME`). Those of earlier releases, and those that `kvd` has written,
     /// appear with their first renewal.
     pub async fn certificates(&self, identity: &str) -> Result<Vec<ClientCertificate>, ReadError> {
-        let response = self.client.call(self.client.read_call(), |attempt| {
-            let request = attempt.request(v1::IdentityListRequest {
-                certificates_of: identity.to_owned(),
-                only_waiting: false,
-            });
-            async move { attempt.access().identity_list(request).await }
-        });
+        let request = v1::IdentityListRequest {
+            certificates_of: identity.to_owned(),
+            only_waiting: false,
+        };
+        let rpc = async |attempt: Attempt, request| attempt.access().identity_list(request).await;
+        let response = self.client.send_read(&request, rpc);
         let identities = response.await?.message.identities.into_iter();
         let certificates = identities.flat_map(|known| known.certificates);
         Ok(certificates.map(ClientCertificate::from_wire).collect())
@@ -128,11 +123,9 @@ impl AccessClient {
             identity: identity.into(),
             id: id.unwrap_or(0),
         };
-        let response = self.client.call(self.client.write_call(), |attempt| {
-            let request = attempt.request(request.clone());
-            async move { attempt.access().certificate_revoke(request).await }
-        });
-        response.await?;
+        let rpc =
+            async |attempt: Attempt, request| attempt.access().certificate_revoke(request).await;
+        self.client.send_write(&request, rpc).await?;
         Ok(())
     }
 }

@@ -19,7 +19,7 @@ use crate::{
     Client, ClientKey, ClientOptions, ConnectError, Context, IssuedCertificate, Reason,
     error::{Failure, within},
     guarded_fs,
-    transport::{connect::Dialer, credentials::Credentials, node::Nodes, tls},
+    transport::{attempt::Attempt, connect::Dialer, credentials::Credentials, node::Nodes, tls},
 };
 
 /// A token, and the name to ask for.
@@ -263,10 +263,8 @@ impl Enrolment {
             certificate_request: key.request(),
             ..request
         };
-        let response = client.call(client.write_call(), |attempt| {
-            let request = attempt.request(request.clone());
-            async move { attempt.access().enroll(request).await }
-        });
+        let rpc = async |attempt: Attempt, request| attempt.access().enroll(request).await;
+        let response = client.send_write(&request, rpc);
         let response = response.await.map_err(|failure| self.error(failure))?;
         Ok(response.message)
     }

@@ -5,7 +5,9 @@ use std::time::Duration;
 use holdfast_model::cluster_version::ADMISSIONS;
 use holdfast_proto::{Timestamp, v1};
 
-use crate::{AccessClient, ReadError, Secret, WriteError, client::call::Call};
+use crate::{
+    AccessClient, ReadError, Secret, WriteError, client::call::Call, transport::attempt::Attempt,
+};
 
 /// What a new token allows.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -133,21 +135,16 @@ impl AccessClient {
             hedge: false,
             ..self.client.write_call()
         };
-        let response = self.client.call(call, |attempt| {
-            let request = attempt.request(request.clone());
-            async move { attempt.access().token_create(request).await }
-        });
-        let response = response.await?.message;
+        let rpc = async |attempt: Attempt, request| attempt.access().token_create(request).await;
+        let response = self.client.send(call, &request, rpc).await?.message;
         let token = TokenInfo::from_wire(response.token.unwrap_or_default(), 0);
         Ok((Secret::new(response.text), token))
     }
 
     /// Lists the tokens, oldest first, until 30 days after their expiry.
     pub async fn tokens(&self) -> Result<Vec<TokenInfo>, ReadError> {
-        let response = self.client.call(self.client.read_call(), |attempt| {
-            let request = attempt.request(v1::TokenListRequest {});
-            async move { attempt.access().token_list(request).await }
-        });
+        let rpc = async |attempt: Attempt, request| attempt.access().token_list(request).await;
+        let response = self.client.send_read(&v1::TokenListRequest {}, rpc);
         let v1::TokenListResponse { tokens, now_ms, .. } = response.await?.message;
         let tokens = tokens.into_iter();
         Ok(tokens
@@ -162,11 +159,8 @@ impl AccessClient {
             request: Some(write.id().into()),
             id,
         };
-        let response = self.client.call(self.client.write_call(), |attempt| {
-            let request = attempt.request(request.clone());
-            async move { attempt.access().token_revoke(request).await }
-        });
-        response.await?;
+        let rpc = async |attempt: Attempt, request| attempt.access().token_revoke(request).await;
+        self.client.send_write(&request, rpc).await?;
         Ok(())
     }
 }

@@ -2,7 +2,7 @@
 
 use holdfast_proto::{Timestamp, v1};
 
-use crate::{AccessClient, ReadError, WriteError};
+use crate::{AccessClient, ReadError, WriteError, transport::attempt::Attempt};
 
 /// A machine that needs an administrator's consent to use a name.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,13 +54,12 @@ impl WaitingCause {
 impl AccessClient {
     /// Lists the machines that wait or were rejected, by identity.
     pub async fn waiting(&self) -> Result<Vec<WaitingMachine>, ReadError> {
-        let response = self.client.call(self.client.read_call(), |attempt| {
-            let request = attempt.request(v1::IdentityListRequest {
-                only_waiting: true,
-                ..v1::IdentityListRequest::default()
-            });
-            async move { attempt.access().identity_list(request).await }
-        });
+        let request = v1::IdentityListRequest {
+            only_waiting: true,
+            ..v1::IdentityListRequest::default()
+        };
+        let rpc = async |attempt: Attempt, request| attempt.access().identity_list(request).await;
+        let response = self.client.send_read(&request, rpc);
         let identities = response.await?.message.identities.into_iter();
         let machines = identities.flat_map(|known| known.waiting);
         Ok(machines.map(WaitingMachine::from_wire).collect())

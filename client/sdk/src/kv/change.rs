@@ -12,7 +12,7 @@ use holdfast_proto::{Key, KeyRange, Revision, Value, v1};
 use super::{entry::InvalidResponse, secret::stage};
 use crate::{
     Client, Condition, Entry, Expected, Operation, PutOptions, RangeOptions, ReadError,
-    RolloutStep, Secret, Transaction, WriteError, error::Failure,
+    RolloutStep, Secret, Transaction, WriteError, error::Failure, transport::attempt::Attempt,
 };
 
 /// Proposes, lists, approves and rejects changes.
@@ -279,12 +279,10 @@ impl ChangesClient {
             rollout,
             ignore_schemas: self.client.ignores_schemas,
         };
+        let rpc = async |attempt: Attempt, request| attempt.kv().approve(request).await;
         let response = self
             .client
-            .call(self.client.write_call(), |attempt| {
-                let request = attempt.request(request.clone());
-                async move { attempt.kv().approve(request).await }
-            })
+            .send_write(&request, rpc)
             .await
             .map_err(|failure: Failure| WriteError::from(failure))?;
         let revision = Revision::new(response.message.revision);

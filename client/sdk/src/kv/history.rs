@@ -7,6 +7,7 @@ use holdfast_proto::{Key, KeyRange, Revision, v1};
 use crate::{
     Client, Entry, ReadError, WriteError,
     kv::{entry::InvalidResponse, read},
+    transport::attempt::Attempt,
 };
 
 /// One retained version of a key.
@@ -111,12 +112,8 @@ impl Client {
             before: options.before.map_or(0, Revision::get),
             values: options.values,
         };
-        let response = self
-            .call(self.read_call(), |attempt| {
-                let request = attempt.request(request.clone());
-                async move { attempt.kv().history(request).await }
-            })
-            .await?;
+        let rpc = async |attempt: Attempt, request| attempt.kv().history(request).await;
+        let response = self.send_read(&request, rpc).await?;
         Ok(History {
             versions: response
                 .message
@@ -136,12 +133,8 @@ impl Client {
             values: true,
             ..v1::HistoryRequest::default()
         };
-        let response = self
-            .call(self.read_call(), |attempt| {
-                let request = attempt.request(request.clone());
-                async move { attempt.kv().history(request).await }
-            })
-            .await?;
+        let rpc = async |attempt: Attempt, request| attempt.kv().history(request).await;
+        let response = self.send_read(&request, rpc).await?;
         Ok(response.message.versions.iter().any(|it| it.withdrawn))
     }
 
@@ -203,11 +196,8 @@ impl Client {
             request: Some(write.id().into()),
             revision: revision.get(),
         };
-        self.call(self.write_call(), |attempt| {
-            let request = attempt.request(request.clone());
-            async move { attempt.kv().compact(request).await }
-        })
-        .await?;
+        let rpc = async |attempt: Attempt, request| attempt.kv().compact(request).await;
+        self.send_write(&request, rpc).await?;
         Ok(())
     }
 
@@ -227,11 +217,8 @@ impl Client {
                 bytes: retention.bytes,
             }),
         };
-        self.call(self.write_call(), |attempt| {
-            let request = attempt.request(request.clone());
-            async move { attempt.kv().set_retention(request).await }
-        })
-        .await?;
+        let rpc = async |attempt: Attempt, request| attempt.kv().set_retention(request).await;
+        self.send_write(&request, rpc).await?;
         Ok(())
     }
 }

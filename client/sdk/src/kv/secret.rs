@@ -33,7 +33,7 @@ use crate::{
         read,
         write::{self, conflict_or},
     },
-    transport::node::Needs,
+    transport::{attempt::Attempt, node::Needs},
 };
 
 /// Operations on secrets. Created by [`Client::secrets`].
@@ -159,15 +159,11 @@ impl SecretsClient {
                 note: options.note,
                 expected: options.expected.map(crate::Expected::to_wire),
             };
+            let call = self.client.write_call().carrying(request.encoded_len());
+            let rpc = async |attempt: Attempt, request| attempt.secrets().put(request).await;
             let response = self
                 .client
-                .call(
-                    self.client.write_call().carrying(request.encoded_len()),
-                    |attempt| {
-                        let request = attempt.request(request.clone());
-                        async move { attempt.secrets().put(request).await }
-                    },
-                )
+                .send(call, &request, rpc)
                 .await
                 .map_err(|failure| conflict_or(failure, options.expected, || key.clone()))?
                 .message;
@@ -180,10 +176,9 @@ impl SecretsClient {
 
     /// An older node would ignore a type, and refuse a secret in a transaction without useful advice.
     pub(super) async fn check_version(&self, what: &str) -> Result<(), WriteError> {
-        let status = self.client.call(self.client.read_call(), |attempt| {
-            let request = attempt.request(v1::StatusRequest { local: true });
-            async move { attempt.cluster().status(request).await }
-        });
+        let request = v1::StatusRequest { local: true };
+        let rpc = async |attempt: Attempt, request| attempt.cluster().status(request).await;
+        let status = self.client.send_read(&request, rpc);
         if status.await?.message.cluster_version >= SECRET_TYPES {
             return Ok(());
         }
@@ -219,10 +214,8 @@ impl SecretsClient {
             secrets: secrets.collect(),
         };
         let call = self.client.write_call().carrying(request.encoded_len());
-        let response = self.client.call(call, |attempt| {
-            let request = attempt.request(request.clone());
-            async move { attempt.secrets().transact(request).await }
-        });
+        let rpc = async |attempt: Attempt, request| attempt.secrets().transact(request).await;
+        let response = self.client.send(call, &request, rpc);
         Ok(Transacted::from_wire(response.await?.message)?)
     }
 
@@ -315,13 +308,8 @@ impl SecretsClient {
             if options.consistency == Consistency::Local {
                 call.needs = Needs::Node;
             }
-            let response = self
-                .client
-                .call(call, |attempt| {
-                    let request = attempt.request(request.clone());
-                    async move { attempt.secrets().reveal(request).await }
-                })
-                .await;
+            let rpc = async |attempt: Attempt, request| attempt.secrets().reveal(request).await;
+            let response = self.client.send(call, &request, rpc).await;
             let response = response.map_err(|failure| match failure {
                 Failure::Refused(status)
                     if request.only_if_small && Reason::of(&status) == Reason::TooLarge =>
@@ -376,13 +364,8 @@ impl SecretsClient {
             revision: options.revision.map_or(0, Revision::get),
             note: options.note,
         };
-        let response = self
-            .client
-            .call(self.client.write_call(), |attempt| {
-                let request = attempt.request(request.clone());
-                async move { attempt.secrets().destroy(request).await }
-            })
-            .await?;
+        let rpc = async |attempt: Attempt, request| attempt.secrets().destroy(request).await;
+        let response = self.client.send_write(&request, rpc).await?;
         Ok(response.message.destroyed)
     }
 }

@@ -15,6 +15,7 @@ use crate::{
         if_absent::{create_unless, key_exists},
     },
     reason::{self, Reason},
+    transport::attempt::Attempt,
 };
 
 /// The result of a put.
@@ -103,14 +104,10 @@ impl Client {
                 replace_secret: options.replace_secret,
                 ignore_schemas: self.ignores_schemas,
             };
+            let call = self.write_call().carrying(request.encoded_len());
+            let rpc = async |attempt: Attempt, request| attempt.kv().put(request).await;
             let response = self
-                .call(
-                    self.write_call().carrying(request.encoded_len()),
-                    |attempt| {
-                        let request = attempt.request(request.clone());
-                        async move { attempt.kv().put(request).await }
-                    },
-                )
+                .send(call, &request, rpc)
                 .await
                 .map_err(|failure| conflict_or(failure, options.expected, || key.clone()))?;
             Ok(Written {
@@ -155,12 +152,8 @@ impl Client {
             note: options.note,
             ignore_schemas: self.ignores_schemas,
         };
-        let response = self
-            .call(self.write_call(), |attempt| {
-                let request = attempt.request(request.clone());
-                async move { attempt.kv().delete(request).await }
-            })
-            .await;
+        let rpc = async |attempt: Attempt, request| attempt.kv().delete(request).await;
+        let response = self.send_write(&request, rpc).await;
         let response = match (response, range.as_single().map(|k| Key::new(k.clone()))) {
             (Ok(response), _) => response.message,
             (Err(failure), Some(Ok(key))) => {
@@ -193,15 +186,9 @@ impl Client {
             note: note.into(),
             ignore_schemas: self.ignores_schemas,
         };
-        let response = self
-            .call(
-                self.write_call().carrying(request.encoded_len()),
-                |attempt| {
-                    let request = attempt.request(request.clone());
-                    async move { attempt.kv().transact(request).await }
-                },
-            )
-            .await?;
+        let call = self.write_call().carrying(request.encoded_len());
+        let rpc = async |attempt: Attempt, request| attempt.kv().transact(request).await;
+        let response = self.send(call, &request, rpc).await?;
         Ok(Transacted::from_wire(response.message)?)
     }
 
@@ -212,13 +199,9 @@ impl Client {
             batches: Vec::new(),
             transaction: Some(transaction.into_wire()),
         };
-        let response = self.call(
-            self.read_call().carrying(request.encoded_len()),
-            |attempt| {
-                let request = attempt.request(request.clone());
-                async move { attempt.kv().check(request).await }
-            },
-        );
+        let call = self.read_call().carrying(request.encoded_len());
+        let rpc = async |attempt: Attempt, request| attempt.kv().check(request).await;
+        let response = self.send(call, &request, rpc);
         Ok(response.await?.message.problems)
     }
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use bytes::Bytes;
 use holdfast_proto::{Key, KeyRange, Revision, Timestamp, Value, v1};
 
-use super::BackupClient;
+use super::{BackupClient, patient};
 use crate::{Secret, WriteError, kv::Batches};
 
 /// Options of [`BackupClient::restore`].
@@ -107,7 +107,8 @@ impl BackupClient {
         let messages: Vec<_> = [first].into_iter().chain(parts).collect();
         let attempts = AtomicUsize::new(0);
         let response = self
-            .call(self.client.write_call(), |attempt| {
+            .client
+            .call(patient(self.client.write_call()), |attempt| {
                 attempts.fetch_add((!options.dry_run).into(), Ordering::Relaxed);
                 let request = attempt.request(futures::stream::iter(messages.clone()));
                 async move { attempt.backup().restore(request).await }

@@ -9,7 +9,10 @@ use holdfast_model::certificate::{self, CertificatePart};
 use holdfast_proto::{KeyRange, v1};
 
 use super::{Cache, CacheError, CachedState, SavedState};
-use crate::{Capability, Client, Entry, Mirror, ReadError, config::mirror::Secrets};
+use crate::{
+    Capability, Client, Entry, Mirror, ReadError, config::mirror::Secrets,
+    transport::attempt::Attempt,
+};
 
 /// What is left of a state.
 pub(crate) enum Review {
@@ -144,12 +147,8 @@ impl Client {
             before: revision + 1,
             values: true,
         };
-        let response = self
-            .call(self.read_call(), |attempt| {
-                let request = attempt.request(request.clone());
-                async move { attempt.kv().history(request).await }
-            })
-            .await?;
+        let rpc = async |attempt: Attempt, request| attempt.kv().history(request).await;
+        let response = self.send_read(&request, rpc).await?;
         let is_wanted = |found: &v1::Entry| found.modified == revision;
         let mut versions = response.message.versions.iter();
         let version = versions.find(|version| version.entry.as_ref().is_some_and(is_wanted));
