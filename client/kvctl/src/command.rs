@@ -62,21 +62,34 @@ pub(crate) enum Command {
     Diff(diff::Diff),
     Rollback(rollback::Rollback),
     Watch(watch::Watch),
+    #[command(subcommand)]
     Change(change::Change),
     Import(import::Import),
     Export(export::Export),
+    #[command(subcommand)]
     Secret(secret::Secret),
+    #[command(subcommand)]
     Transit(transit::Transit),
+    #[command(subcommand)]
     Escrow(escrow::Escrow),
+    #[command(subcommand)]
     Certificate(certificate::Certificate),
+    #[command(subcommand)]
     Keyring(keyring::Keyring),
+    #[command(subcommand)]
     Audit(audit::Audit),
+    #[command(subcommand)]
     Backup(backup::Backup),
+    #[command(subcommand)]
     Service(service::ServiceCommand),
     Lock(lock::Lock),
+    #[command(subcommand)]
     Member(member::Member),
+    #[command(subcommand)]
     Ca(ca::Ca),
+    #[command(subcommand)]
     Role(role::Role),
+    #[command(subcommand)]
     Grant(grant::Grant),
     Identity(identity::Identity),
     #[command(visible_alias = "enrol")]
@@ -85,15 +98,19 @@ pub(crate) enum Command {
     /// Show the identity under which you use the cluster
     Whoami,
     Explain(explain::Explain),
+    #[command(subcommand)]
     Schema(schema::Schema),
+    #[command(subcommand)]
     Rollout(rollout::Rollout),
     Fleet(fleet::Fleet),
-    #[command(name = "override")]
+    #[command(subcommand, name = "override")]
     Overrides(overrides::Overrides),
     Status(status::Status),
     Check(check::Check),
+    #[command(subcommand)]
     Alert(alert::Alert),
     Console(console::ConsoleCommand),
+    #[command(subcommand)]
     Context(context::ContextCommand),
     Completion(completion::Completion),
     /// Show the version of kvctl

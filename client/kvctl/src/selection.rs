@@ -249,6 +249,15 @@ pub(crate) async fn for_dry_run(client: &Client) -> Client {
     }
 }
 
+/// The number of keys in a range.
+pub(crate) async fn count_in(client: &Client, range: KeyRange) -> Result<u64, ReadError> {
+    let options = RangeOptions {
+        count_only: true,
+        ..RangeOptions::default()
+    };
+    Ok(client.range(range, options).await?.count)
+}
+
 fn counting() -> RangeOptions {
     RangeOptions {
         count_only: true,

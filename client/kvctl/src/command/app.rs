@@ -37,7 +37,7 @@ use clap::Subcommand;
 use holdfast_app::{App, AppName};
 
 use super::{Running, boxed};
-use crate::{error::CommandError, session::Session};
+use crate::{convert::arguments::ArgExt as _, error::CommandError, session::Session};
 
 /// Keep the files of an existing service the same on several nodes, with a certificate and failover if you like
 #[derive(Debug, clap::Args)]
@@ -97,12 +97,7 @@ struct Named {
     name: AppName,
 
     /// Reason for the audit log, if the command reads files of the app
-    #[arg(
-        long,
-        value_name = "TEXT",
-        default_value = "",
-        hide_default_value = true
-    )]
+    #[arg(long, optional_text())]
     reason: String,
 }
 

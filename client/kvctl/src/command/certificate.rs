@@ -20,15 +20,8 @@ use crate::{convert::time, error::CommandError, session::Session};
 ///
 /// Each certificate is stored with its chain and its encrypted private key, which always change together. Agents and
 /// the SDK install new versions on every node.
-#[derive(Debug, clap::Args)]
-#[command(arg_required_else_help = true)]
-pub(crate) struct Certificate {
-    #[command(subcommand)]
-    action: Action,
-}
-
 #[derive(Debug, Subcommand)]
-enum Action {
+pub(crate) enum Certificate {
     Import(import::Import),
     Issue(issue::Issue),
     /// Issue a certificate under a name that does not exist yet
@@ -49,21 +42,21 @@ enum Action {
 
 impl Certificate {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
-        match self.action {
-            Action::Import(command) => command.run(session).await,
-            Action::Issue(command) => command.run(session).await,
-            Action::Create(command) => command.create(session).await,
-            Action::Request(command) => command.run(session).await,
-            Action::List(command) => command.run(session).await,
-            Action::Show(command) => command.run(session).await,
-            Action::Status(command) => command.run(session).await,
-            Action::Export(command) => command.run(session).await,
-            Action::Renew(command) => command.run(session).await,
-            Action::Cancel(command) => command.run(session).await,
-            Action::Rollback(command) => command.run(session).await,
-            Action::Revoke(command) => command.run(session).await,
-            Action::Retire(command) => command.run(session).await,
-            Action::Destroy(command) => command.run(session).await,
+        match self {
+            Self::Import(command) => command.run(session).await,
+            Self::Issue(command) => command.run(session).await,
+            Self::Create(command) => command.create(session).await,
+            Self::Request(command) => command.run(session).await,
+            Self::List(command) => command.run(session).await,
+            Self::Show(command) => command.run(session).await,
+            Self::Status(command) => command.run(session).await,
+            Self::Export(command) => command.run(session).await,
+            Self::Renew(command) => command.run(session).await,
+            Self::Cancel(command) => command.run(session).await,
+            Self::Rollback(command) => command.run(session).await,
+            Self::Revoke(command) => command.run(session).await,
+            Self::Retire(command) => command.run(session).await,
+            Self::Destroy(command) => command.run(session).await,
         }
     }
 }

@@ -7,15 +7,8 @@ use serde_json::json;
 use crate::{default_context::Source, error::CommandError, session::Session};
 
 /// Show the context, or update its addresses
-#[derive(Debug, clap::Args)]
-#[command(arg_required_else_help = true)]
-pub(crate) struct ContextCommand {
-    #[command(subcommand)]
-    action: Action,
-}
-
 #[derive(Debug, Subcommand)]
-enum Action {
+pub(crate) enum ContextCommand {
     /// Show the context file in use, its cluster and its addresses
     #[command(visible_alias = "list")]
     Show,
@@ -32,15 +25,15 @@ enum Action {
 impl ContextCommand {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
         let context = session.own_context()?;
-        let endpoints = match (self.action, &context.file) {
+        let endpoints = match (self, &context.file) {
             // Without a file, they come from the node and are current.
-            (Action::Show, _) | (_, None) => context.endpoints.clone(),
-            (Action::Refresh { .. }, _) if uses_dns(&context) => {
+            (Self::Show, _) | (_, None) => context.endpoints.clone(),
+            (Self::Refresh { .. }, _) if uses_dns(&context) => {
                 return Err(CommandError::failed(
                     "this context finds the nodes by DNS; nothing was changed",
                 ));
             }
-            (Action::Refresh { endpoints }, Some(file)) => {
+            (Self::Refresh { endpoints }, Some(file)) => {
                 let client = if endpoints.is_empty() {
                     session.connect().await?
                 } else {

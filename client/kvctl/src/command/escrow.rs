@@ -13,6 +13,7 @@ use self::search::Search;
 use crate::{
     command::secret::get::Get,
     convert::{
+        arguments::ArgExt as _,
         text::{count, escape},
         time,
     },
@@ -22,15 +23,8 @@ use crate::{
 };
 
 /// Find and reveal the keys that machines have deposited, and list machines that need attention
-#[derive(Debug, clap::Args)]
-#[command(arg_required_else_help = true)]
-pub(crate) struct Escrow {
-    #[command(subcommand)]
-    action: Action,
-}
-
 #[derive(Debug, Subcommand)]
-enum Action {
+pub(crate) enum Escrow {
     /// Show the keys of a machine, or those whose id begins with a text, without opening them
     #[command(visible_aliases = ["list", "show"])]
     Find {
@@ -48,12 +42,7 @@ enum Action {
         #[arg(long)]
         name: Option<String>,
         /// Reason for the audit log; if the policy requires one, you are asked at a terminal
-        #[arg(
-            long,
-            value_name = "TEXT",
-            default_value = "",
-            hide_default_value = true
-        )]
+        #[arg(long, optional_text())]
         reason: String,
         /// Ask a single node at once, which may be outdated. Without a majority this happens anyway, after the timeout
         #[arg(long)]
@@ -89,9 +78,9 @@ enum Action {
 
 impl Escrow {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
-        match self.action {
-            Action::Find { text, local } => find(session, &text.unwrap_or_default(), local).await,
-            Action::Reveal {
+        match self {
+            Self::Find { text, local } => find(session, &text.unwrap_or_default(), local).await,
+            Self::Reveal {
                 text,
                 name,
                 reason,
@@ -121,14 +110,14 @@ impl Escrow {
                 let get = Get::of(chosen.key.clone(), reason, found.is_local);
                 get.run(session).await
             }
-            Action::Report(report) => report.run(session).await,
-            Action::Rotate {
+            Self::Report(report) => report.run(session).await,
+            Self::Rotate {
                 machines,
                 all,
                 name,
                 yes,
             } => rotate(session, &machines, name.as_deref(), all && !yes).await,
-            Action::Accept { text, name } => accept(session, &text, name.as_deref()).await,
+            Self::Accept { text, name } => accept(session, &text, name.as_deref()).await,
         }
     }
 }

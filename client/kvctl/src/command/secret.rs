@@ -19,15 +19,8 @@ use crate::{
 };
 
 /// Store, open and destroy secrets: values that the cluster stores encrypted
-#[derive(Debug, clap::Args)]
-#[command(arg_required_else_help = true)]
-pub(crate) struct Secret {
-    #[command(subcommand)]
-    action: Action,
-}
-
 #[derive(Debug, Subcommand)]
-enum Action {
+pub(crate) enum Secret {
     Put(put::Put),
     /// Store a secret under a key that does not exist yet
     Create(put::Put),
@@ -41,14 +34,14 @@ enum Action {
 
 impl Secret {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
-        match self.action {
-            Action::Put(command) => command.run(session).await,
-            Action::Create(command) => command.only_new().run(session).await,
-            Action::Get(command) => command.run(session).await,
-            Action::List(command) => command.run(session).await,
-            Action::History(command) => command.run(session).await,
-            Action::Destroy(command) => command.run(session).await,
-            Action::Generate(command) => command.run(session).await,
+        match self {
+            Self::Put(command) => command.run(session).await,
+            Self::Create(command) => command.only_new().run(session).await,
+            Self::Get(command) => command.run(session).await,
+            Self::List(command) => command.run(session).await,
+            Self::History(command) => command.run(session).await,
+            Self::Destroy(command) => command.run(session).await,
+            Self::Generate(command) => command.run(session).await,
         }
     }
 }

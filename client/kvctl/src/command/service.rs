@@ -12,18 +12,15 @@ use holdfast_model::{
 };
 use serde_json::json;
 
-use crate::{convert::duration, error::CommandError, session::Session};
+use crate::{
+    convert::{arguments::ArgExt as _, duration},
+    error::CommandError,
+    session::Session,
+};
 
 /// Show, move, pause and stop services that agents run on one node at a time
-#[derive(Debug, clap::Args)]
-#[command(arg_required_else_help = true)]
-pub(crate) struct ServiceCommand {
-    #[command(subcommand)]
-    action: Action,
-}
-
 #[derive(Debug, Subcommand)]
-enum Action {
+pub(crate) enum ServiceCommand {
     /// List the services, where they run, and which nodes could take over
     #[command(visible_alias = "ls")]
     List,
@@ -91,19 +88,14 @@ enum Action {
 }
 
 #[derive(Debug, clap::Args)]
-struct Note {
+pub(crate) struct Note {
     /// Reason for the history and the audit log
-    #[arg(
-        long = "note",
-        value_name = "TEXT",
-        default_value = "",
-        hide_default_value = true
-    )]
+    #[arg(long = "note", optional_text())]
     text: String,
 }
 
 #[derive(Debug, clap::Args)]
-struct Wait {
+pub(crate) struct Wait {
     /// Time to wait for the agent; 0s does not wait. The request stays in any case
     #[arg(long = "wait", value_name = "TIME", value_parser = duration::parse, default_value = "90s")]
     time: Duration,
@@ -112,10 +104,10 @@ struct Wait {
 impl ServiceCommand {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
         let client = session.connect().await?;
-        let (name, event, wait, force) = match self.action {
-            Action::List => return show::list(session, &client).await,
-            Action::Status { name } => return show::status(session, &client, &name).await,
-            Action::Move {
+        let (name, event, wait, force) = match self {
+            Self::List => return show::list(session, &client).await,
+            Self::Status { name } => return show::status(session, &client, &name).await,
+            Self::Move {
                 name,
                 to,
                 note,
@@ -130,7 +122,7 @@ impl ServiceCommand {
                 wait,
                 force,
             ),
-            Action::Pause {
+            Self::Pause {
                 name,
                 maintenance: true,
                 note,
@@ -139,12 +131,12 @@ impl ServiceCommand {
                 require_maintenance(&client).await?;
                 (name, Event::Maintain(note.text), wait.time, false)
             }
-            Action::Pause { name, note, .. } => {
+            Self::Pause { name, note, .. } => {
                 (name, Event::Pause(note.text), Duration::ZERO, false)
             }
-            Action::Resume { name, force, wait } => (name, Event::Resume, wait.time, force),
-            Action::Stop { name, note, wait } => (name, Event::Stop(note.text), wait.time, false),
-            Action::Start { name, wait } => (name, Event::Start, wait.time, false),
+            Self::Resume { name, force, wait } => (name, Event::Resume, wait.time, force),
+            Self::Stop { name, note, wait } => (name, Event::Stop(note.text), wait.time, false),
+            Self::Start { name, wait } => (name, Event::Start, wait.time, false),
         };
         let request = if force {
             Event::Forced(Box::new(event.clone()))

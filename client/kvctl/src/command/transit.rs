@@ -18,22 +18,15 @@ use serde_json::{Value as Json, json};
 use self::data::Data;
 use crate::{
     command::cluster::backup::undo,
-    convert::{holder::holder, time},
+    convert::{arguments::ArgExt as _, holder::holder, time},
     error::CommandError,
     prompt,
     session::Session,
 };
 
 /// Manage named keys, and encrypt data that every node can decrypt
-#[derive(Debug, clap::Args)]
-#[command(arg_required_else_help = true)]
-pub(crate) struct Transit {
-    #[command(subcommand)]
-    action: Action,
-}
-
 #[derive(Debug, Subcommand)]
-enum Action {
+pub(crate) enum Transit {
     /// Create a key
     Create {
         #[command(flatten)]
@@ -78,35 +71,30 @@ enum Action {
 }
 
 #[derive(Debug, clap::Args)]
-struct Change {
+pub(crate) struct Change {
     /// Name of the key
     name: TransitName,
     /// Note for the history and the audit log
-    #[arg(
-        long,
-        value_name = "TEXT",
-        default_value = "",
-        hide_default_value = true
-    )]
+    #[arg(long, optional_text())]
     note: String,
 }
 
 /// `None`: all versions.
 #[derive(Clone, Copy, Debug)]
-struct Retired(Option<u32>);
+pub(crate) struct Retired(Option<u32>);
 
 impl Transit {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
         let client = session.connect().await?;
         let transit = client.transit();
-        let shows_versions = matches!(self.action, Action::Show { .. });
-        let name = match self.action {
-            Action::List => return list(session, &transit).await,
-            Action::Show { name } => name,
-            Action::Encrypt(data) => return data.encrypt(session, &transit).await,
-            Action::Decrypt(data) => return data.decrypt(&transit).await,
-            Action::Rewrap(data) => return data.rewrap(session, &transit).await,
-            Action::Create { change, derived } => {
+        let shows_versions = matches!(self, Self::Show { .. });
+        let name = match self {
+            Self::List => return list(session, &transit).await,
+            Self::Show { name } => name,
+            Self::Encrypt(data) => return data.encrypt(session, &transit).await,
+            Self::Decrypt(data) => return data.decrypt(&transit).await,
+            Self::Rewrap(data) => return data.rewrap(session, &transit).await,
+            Self::Create { change, derived } => {
                 if derived {
                     transit.create_derived(&change.name, &change.note).await?
                 } else {
@@ -114,8 +102,8 @@ impl Transit {
                 }
                 change.name
             }
-            Action::Rotate { change, now } => rotate(&transit, change, now).await?,
-            Action::Retire {
+            Self::Rotate { change, now } => rotate(&transit, change, now).await?,
+            Self::Retire {
                 change,
                 version,
                 yes,

@@ -2,9 +2,25 @@
 
 use std::path::{Path, PathBuf};
 
-use holdfast_client::{Consistency, Expected, Key, Revision};
+use clap::Arg;
+use holdfast_client::{Consistency, Expected, Key, Revision, guarded_fs};
 
 use crate::error::CommandError;
+
+/// Settings that several options share. `#[arg(…)]` calls these methods like those of [`Arg`].
+pub(crate) trait ArgExt {
+    /// The option takes free text, which is empty if the option is absent.
+    fn optional_text(self) -> Self;
+}
+
+impl ArgExt for Arg {
+    fn optional_text(self) -> Self {
+        self.value_name("TEXT")
+            .required(false)
+            .default_value("")
+            .hide_default_value(true)
+    }
+}
 
 pub(crate) fn parse_key(text: &str) -> Result<Key, String> {
     Key::try_from(text).map_err(|error| error.to_string())
@@ -60,6 +76,16 @@ pub(crate) fn consistency(local: bool) -> Consistency {
 /// The value of `--out`, unless it stands for standard output.
 pub(crate) fn file_to_write(out: &Option<PathBuf>) -> Option<&Path> {
     out.as_deref().filter(|path| *path != "-")
+}
+
+/// Reads a file, or standard input if the path is `-`.
+pub(crate) fn read_text(path: &Path) -> Result<String, CommandError> {
+    let text = if path.as_os_str() == "-" {
+        std::io::read_to_string(std::io::stdin())
+    } else {
+        guarded_fs::read_to_string(path)
+    };
+    text.map_err(|error| CommandError::usage(format!("could not read {}: {error}", path.display())))
 }
 
 /// For `NOUN list [NAME]`: all items, or those with the name, which must exist.

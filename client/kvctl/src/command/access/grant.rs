@@ -11,15 +11,8 @@ use crate::{
 };
 
 /// Show or change the roles of identities
-#[derive(Debug, clap::Args)]
-#[command(arg_required_else_help = true)]
-pub(crate) struct Grant {
-    #[command(subcommand)]
-    action: Action,
-}
-
 #[derive(Debug, Subcommand)]
-enum Action {
+pub(crate) enum Grant {
     /// Show all identities with their roles
     #[command(visible_alias = "show")]
     List {
@@ -41,7 +34,7 @@ enum Action {
 }
 
 #[derive(Debug, clap::Args)]
-struct Change {
+pub(crate) struct Change {
     /// Name of the identity, as shown by `kvctl identity list`
     #[arg(value_parser = parse_identity)]
     identity: String,
@@ -53,9 +46,9 @@ struct Change {
 impl Grant {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
         let client = session.connect().await?;
-        match self.action {
-            Action::List { identity } => list(session, &client, identity.as_deref()).await,
-            Action::Add { mut change, allow } => {
+        match self {
+            Self::List { identity } => list(session, &client, identity.as_deref()).await,
+            Self::Add { mut change, allow } => {
                 if !allow.is_empty() {
                     change
                         .roles
@@ -63,7 +56,7 @@ impl Grant {
                 }
                 apply(session, &client, &change, true).await
             }
-            Action::Remove(change) => apply(session, &client, &change, false).await,
+            Self::Remove(change) => apply(session, &client, &change, false).await,
         }
     }
 }

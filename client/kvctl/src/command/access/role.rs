@@ -21,15 +21,8 @@ use crate::{
 /// name of the caller, as in create:escrow/{identity}/. Capabilities without a prefix are admin:members,
 /// admin:policy, admin:keyring, admin:backup, admin:audit, admin:history, and admin:* for all of them.
 /// Access is denied by default, and deny rules override allow rules.
-#[derive(Debug, clap::Args)]
-#[command(arg_required_else_help = true)]
-pub(crate) struct Role {
-    #[command(subcommand)]
-    action: Action,
-}
-
 #[derive(Debug, Subcommand)]
-enum Action {
+pub(crate) enum Role {
     /// Show all roles and their rules, built-in roles first
     #[command(visible_alias = "show")]
     List {
@@ -68,7 +61,7 @@ enum Action {
 }
 
 #[derive(Debug, clap::Args)]
-struct NewRules {
+pub(crate) struct NewRules {
     /// Rule that allows access; repeat the option for several
     #[arg(long, value_name = "RULE", value_parser = allow)]
     allow: Vec<Rule>,
@@ -93,9 +86,9 @@ impl NewRules {
 impl Role {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
         let client = session.connect().await?;
-        match self.action {
-            Action::List { name } => list(session, &client, name.as_deref()).await,
-            Action::Create { name, rules } => {
+        match self {
+            Self::List { name } => list(session, &client, name.as_deref()).await,
+            Self::Create { name, rules } => {
                 if client
                     .access()
                     .roles()
@@ -109,10 +102,8 @@ impl Role {
                 client.access().create_role(&name, rules.clone()).await?;
                 report_rules(session, &client, &name, &rules).await
             }
-            Action::Set { name, rules } => {
-                set(session, &client, &name, rules.at_least_one()?).await
-            }
-            Action::Change {
+            Self::Set { name, rules } => set(session, &client, &name, rules.at_least_one()?).await,
+            Self::Change {
                 name,
                 rules,
                 remove,
@@ -122,7 +113,7 @@ impl Role {
                 warn_of_surprises(session, &client, &add).await;
                 changed(session, &name, format!("{name} was changed"))
             }
-            Action::Remove { name } => {
+            Self::Remove { name } => {
                 client.access().remove_role(name.as_str()).await?;
                 changed(session, &name, format!("{name} was deleted"))
             }

@@ -10,7 +10,10 @@ use zeroize::Zeroizing;
 
 use super::{failed, missing, parse_name};
 use crate::{
-    convert::arguments::file_to_write, error::CommandError, plaintext, prompt::Prompt,
+    convert::arguments::{ArgExt as _, file_to_write},
+    error::CommandError,
+    plaintext,
+    prompt::Prompt,
     session::Session,
 };
 
@@ -48,12 +51,7 @@ pub(crate) struct Export {
     file: Option<PathBuf>,
 
     /// Reason for the audit log
-    #[arg(
-        long,
-        value_name = "TEXT",
-        default_value = "",
-        hide_default_value = true
-    )]
+    #[arg(long, optional_text())]
     reason: String,
 }
 

@@ -10,6 +10,7 @@ use zeroize::Zeroizing;
 
 use super::{failed, parse_name, written};
 use crate::{
+    convert::arguments::ArgExt as _,
     error::CommandError,
     plaintext::{self, SecretArgument},
     prompt::Prompt,
@@ -52,12 +53,7 @@ pub(crate) struct Import {
     force: bool,
 
     /// Note that is stored in the certificate's history, not encrypted
-    #[arg(
-        long,
-        value_name = "TEXT",
-        default_value = "",
-        hide_default_value = true
-    )]
+    #[arg(long, optional_text())]
     note: String,
 }
 

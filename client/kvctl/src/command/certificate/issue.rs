@@ -11,7 +11,10 @@ use holdfast_client::{
 
 use super::{parse_name, written};
 use crate::{
-    convert::{arguments::file_to_write, duration},
+    convert::{
+        arguments::{ArgExt as _, file_to_write},
+        duration,
+    },
     error::CommandError,
     session::Session,
 };
@@ -64,12 +67,7 @@ pub(crate) struct Renew {
     name: CertificateName,
 
     /// Note that is stored in the certificate's history
-    #[arg(
-        long,
-        value_name = "TEXT",
-        default_value = "",
-        hide_default_value = true
-    )]
+    #[arg(long, optional_text())]
     note: String,
 }
 
@@ -107,12 +105,7 @@ struct Subject {
     usage: Vec<String>,
 
     /// Note that is stored in the certificate's history
-    #[arg(
-        long,
-        value_name = "TEXT",
-        default_value = "",
-        hide_default_value = true
-    )]
+    #[arg(long, optional_text())]
     note: String,
 }
 

@@ -11,7 +11,10 @@ use holdfast_model::certificate::ENCRYPTS_ITEM;
 use serde_json::json;
 
 use super::{missing, parse_fingerprint, parse_name};
-use crate::{command::cluster::backup::undo, error::CommandError, prompt, session::Session};
+use crate::{
+    command::cluster::backup::undo, convert::arguments::ArgExt as _, error::CommandError, prompt,
+    session::Session,
+};
 
 /// Discard a pending signing request and its private key; its answer can then not be imported
 #[derive(Debug, clap::Args)]
@@ -21,12 +24,7 @@ pub(crate) struct Cancel {
     name: CertificateName,
 
     /// Note that is stored in the history
-    #[arg(
-        long,
-        value_name = "TEXT",
-        default_value = "",
-        hide_default_value = true
-    )]
+    #[arg(long, optional_text())]
     note: String,
 }
 
@@ -48,12 +46,7 @@ pub(crate) struct Retire {
     yes: bool,
 
     /// Note that is stored in the history
-    #[arg(
-        long,
-        value_name = "TEXT",
-        default_value = "",
-        hide_default_value = true
-    )]
+    #[arg(long, optional_text())]
     note: String,
 }
 
@@ -69,12 +62,7 @@ pub(crate) struct Destroy {
     yes: bool,
 
     /// Note that is stored in the history
-    #[arg(
-        long,
-        value_name = "TEXT",
-        default_value = "",
-        hide_default_value = true
-    )]
+    #[arg(long, optional_text())]
     note: String,
 }
 

@@ -6,7 +6,7 @@ use holdfast_client::{
 };
 
 use super::{parse_fingerprint, parse_name, written};
-use crate::{error::CommandError, prompt, session::Session};
+use crate::{convert::arguments::ArgExt as _, error::CommandError, prompt, session::Session};
 
 /// Use an earlier version of a certificate again, with its key and settings
 ///
@@ -30,12 +30,7 @@ pub(crate) struct Rollback {
     force: bool,
 
     /// Note that is stored in the history
-    #[arg(
-        long,
-        value_name = "TEXT",
-        default_value = "",
-        hide_default_value = true
-    )]
+    #[arg(long, optional_text())]
     note: String,
 }
 
@@ -58,12 +53,7 @@ pub(crate) struct Revoke {
     yes: bool,
 
     /// Note that is stored in the history
-    #[arg(
-        long,
-        value_name = "TEXT",
-        default_value = "",
-        hide_default_value = true
-    )]
+    #[arg(long, optional_text())]
     note: String,
 }
 

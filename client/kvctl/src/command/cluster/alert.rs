@@ -17,14 +17,8 @@ use crate::{
 };
 
 /// Notify people of findings by webhook, chat, e-mail or a command
-#[derive(Debug, clap::Args)]
-pub(crate) struct Alert {
-    #[command(subcommand)]
-    action: Action,
-}
-
 #[derive(Debug, clap::Subcommand)]
-enum Action {
+pub(crate) enum Alert {
     /// Add a receiver that does not exist yet
     Create(set::Set),
     Set(set::Set),
@@ -50,14 +44,14 @@ enum Action {
 
 impl Alert {
     pub(crate) async fn run(self, session: &Session) -> Result<ExitCode, CommandError> {
-        match self.action {
-            Action::Create(set) => set.create(session).await?,
-            Action::Set(set) => set.run(session).await?,
-            Action::Rule(rule) => rule.run(session).await?,
-            Action::Silence(silence) => silence.run(session).await?,
-            Action::List { name } => list(session, name.as_deref()).await?,
-            Action::Test { name } => return test(session, name).await,
-            Action::Remove { name } => {
+        match self {
+            Self::Create(set) => set.create(session).await?,
+            Self::Set(set) => set.run(session).await?,
+            Self::Rule(rule) => rule.run(session).await?,
+            Self::Silence(silence) => silence.run(session).await?,
+            Self::List { name } => list(session, name.as_deref()).await?,
+            Self::Test { name } => return test(session, name).await,
+            Self::Remove { name } => {
                 session.connect().await?.alerts().remove(&name).await?;
                 done(session, &name, "was removed")?;
             }

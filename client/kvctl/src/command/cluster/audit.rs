@@ -11,15 +11,8 @@ use clap::Subcommand;
 use crate::{error::CommandError, session::Session};
 
 /// Show, search or verify the audit log: opened and changed secrets, and administrative actions
-#[derive(Debug, clap::Args)]
-#[command(arg_required_else_help = true)]
-pub(crate) struct Audit {
-    #[command(subcommand)]
-    action: Action,
-}
-
 #[derive(Debug, Subcommand)]
-enum Action {
+pub(crate) enum Audit {
     #[command(visible_aliases = ["list", "show"])]
     Tail(tail::Tail),
     Report(report::Report),
@@ -28,10 +21,10 @@ enum Action {
 
 impl Audit {
     pub(crate) async fn run(self, session: &Session) -> Result<ExitCode, CommandError> {
-        match self.action {
-            Action::Tail(tail) => tail.run(session).await.map(|()| ExitCode::SUCCESS),
-            Action::Report(report) => report.run(session).await.map(|()| ExitCode::SUCCESS),
-            Action::Verify(verify) => verify.run(session).await,
+        match self {
+            Self::Tail(tail) => tail.run(session).await.map(|()| ExitCode::SUCCESS),
+            Self::Report(report) => report.run(session).await.map(|()| ExitCode::SUCCESS),
+            Self::Verify(verify) => verify.run(session).await,
         }
     }
 }

@@ -18,15 +18,8 @@ use crate::{convert::time, error::CommandError, session::Session};
 ///
 /// Each node creates one every day and keeps seven; [backup] in node.toml changes that. A backup is stored
 /// on the node that created it. To restore a whole cluster, run `kvd restore` on a new host.
-#[derive(Debug, clap::Args)]
-#[command(arg_required_else_help = true)]
-pub(crate) struct Backup {
-    #[command(subcommand)]
-    action: Action,
-}
-
 #[derive(Debug, Subcommand)]
-enum Action {
+pub(crate) enum Backup {
     Create(create::Create),
     #[command(visible_alias = "show")]
     List(list::List),
@@ -38,13 +31,13 @@ enum Action {
 
 impl Backup {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
-        match self.action {
-            Action::Create(command) => command.run(session).await,
-            Action::List(command) => command.run(session).await,
-            Action::Verify(command) => command.run(session).await,
-            Action::Drill(command) => command.run(session).await,
-            Action::Fetch(command) => command.run(session).await,
-            Action::Restore(command) => command.run(session).await,
+        match self {
+            Self::Create(command) => command.run(session).await,
+            Self::List(command) => command.run(session).await,
+            Self::Verify(command) => command.run(session).await,
+            Self::Drill(command) => command.run(session).await,
+            Self::Fetch(command) => command.run(session).await,
+            Self::Restore(command) => command.run(session).await,
         }
     }
 }

@@ -9,15 +9,8 @@ use clap::Subcommand;
 use crate::{error::CommandError, session::Session};
 
 /// Show and replace the CA that issues the certificates of nodes and clients
-#[derive(Debug, clap::Args)]
-#[command(arg_required_else_help = true)]
-pub(crate) struct Ca {
-    #[command(subcommand)]
-    action: Action,
-}
-
 #[derive(Debug, Subcommand)]
-enum Action {
+pub(crate) enum Ca {
     #[command(visible_alias = "list")]
     Show(show::Show),
     Replace(replace::Replace),
@@ -25,9 +18,9 @@ enum Action {
 
 impl Ca {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
-        match self.action {
-            Action::Show(command) => command.run(session).await,
-            Action::Replace(command) => command.run(session).await,
+        match self {
+            Self::Show(command) => command.run(session).await,
+            Self::Replace(command) => command.run(session).await,
         }
     }
 }

@@ -12,15 +12,8 @@ use clap::Subcommand;
 use crate::{error::CommandError, session::Session};
 
 /// Manage the keys that encrypt secrets, and their recovery key
-#[derive(Debug, clap::Args)]
-#[command(arg_required_else_help = true)]
-pub(crate) struct Keyring {
-    #[command(subcommand)]
-    action: Action,
-}
-
 #[derive(Debug, Subcommand)]
-enum Action {
+pub(crate) enum Keyring {
     InitRecovery(init_recovery::InitRecovery),
     VerifyRecovery(verify_recovery::VerifyRecovery),
     #[command(visible_aliases = ["list", "show"])]
@@ -30,11 +23,11 @@ enum Action {
 
 impl Keyring {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
-        match self.action {
-            Action::InitRecovery(command) => command.run(session).await,
-            Action::VerifyRecovery(command) => command.run(session).await,
-            Action::Status(command) => command.run(session).await,
-            Action::Rotate(command) => command.run(session).await,
+        match self {
+            Self::InitRecovery(command) => command.run(session).await,
+            Self::VerifyRecovery(command) => command.run(session).await,
+            Self::Status(command) => command.run(session).await,
+            Self::Rotate(command) => command.run(session).await,
         }
     }
 }

@@ -21,15 +21,8 @@ use crate::{
 };
 
 /// Show and change the members of the cluster
-#[derive(Debug, clap::Args)]
-#[command(arg_required_else_help = true)]
-pub(crate) struct Member {
-    #[command(subcommand)]
-    action: Action,
-}
-
 #[derive(Debug, Subcommand)]
-enum Action {
+pub(crate) enum Member {
     /// Show the members with their roles and addresses
     #[command(visible_alias = "show")]
     List {
@@ -86,7 +79,7 @@ enum Action {
 
 /// Role of a new node.
 #[derive(Clone, Copy, Debug, ValueEnum)]
-enum NewRole {
+pub(crate) enum NewRole {
     /// Stores data and votes
     Voter,
     /// Stores data but does not vote
@@ -100,12 +93,12 @@ enum NewRole {
 impl Member {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
         let client = session.connect().await?;
-        if let Action::Remove { member, .. } = &self.action {
+        if let Self::Remove { member, .. } = &self {
             check_not_own_node(session, &client, member).await?;
         }
-        match self.action {
-            Action::List { member } => list(session, &client, member.as_deref()).await,
-            Action::Token { name, role, ttl } => {
+        match self {
+            Self::List { member } => list(session, &client, member.as_deref()).await,
+            Self::Token { name, role, ttl } => {
                 let role = match role {
                     NewRole::Voter => Role::Voter,
                     NewRole::Learner => Role::Learner,
@@ -114,7 +107,7 @@ impl Member {
                 };
                 token(session, &client, name.as_deref(), role, ttl).await
             }
-            Action::Promote { member } => {
+            Self::Promote { member } => {
                 let id = resolve(&client, &member).await?;
                 let promoted = client.cluster().promote(id).await;
                 promoted.map_err(|error| not_completed("promotion", &member, error))?;
@@ -124,27 +117,27 @@ impl Member {
                     format!("{member} is now a voter"),
                 )
             }
-            Action::Demote { member } => {
+            Self::Demote { member } => {
                 let id = resolve(&client, &member).await?;
                 let demoted = client.cluster().demote(id).await;
                 demoted.map_err(|error| not_completed("demotion", &member, error))?;
                 let message = format!("{member} is now a standby");
                 changed(session, &json!({ "id": id.0 }), message)
             }
-            Action::Dns(command) => command.run(session, &client).await,
-            Action::Remove {
+            Self::Dns(command) => command.run(session, &client).await,
+            Self::Remove {
                 member,
                 compromised: false,
                 yes,
                 ..
             } => removal::remove(session, &client, &member, yes).await,
-            Action::Remove {
+            Self::Remove {
                 member,
                 cut_off_clients,
                 yes,
                 ..
             } => compromised::remove(session, &client, &member, yes, cut_off_clients).await,
-            Action::TransferLeader { member } => {
+            Self::TransferLeader { member } => {
                 let to = match &member {
                     Some(member) => Some(resolve(&client, member).await?),
                     None => None,

@@ -3,14 +3,10 @@
 mod show;
 mod sign;
 
-use std::{
-    io::{self, Read as _},
-    path::Path,
-    process::ExitCode,
-};
+use std::process::ExitCode;
 
 use clap::Subcommand;
-use holdfast_client::{Override, guarded_fs};
+use holdfast_client::Override;
 use serde::Serialize;
 
 use crate::{
@@ -20,15 +16,8 @@ use crate::{
 };
 
 /// Sign and inspect emergency overrides: signed files that replace settings of a service for a limited time
-#[derive(Debug, clap::Args)]
-#[command(arg_required_else_help = true)]
-pub(crate) struct Overrides {
-    #[command(subcommand)]
-    action: Action,
-}
-
 #[derive(Debug, Subcommand)]
-enum Action {
+pub(crate) enum Overrides {
     Sign(sign::Sign),
     Show(show::Show),
     /// List the instances that report an override in use
@@ -37,10 +26,10 @@ enum Action {
 
 impl Overrides {
     pub(crate) async fn run(self, session: &Session) -> Result<ExitCode, CommandError> {
-        match self.action {
-            Action::Sign(command) => command.run(session).await,
-            Action::Show(command) => command.run(session),
-            Action::List => list(session).await.map(|()| ExitCode::SUCCESS),
+        match self {
+            Self::Sign(command) => command.run(session).await,
+            Self::Show(command) => command.run(session),
+            Self::List => list(session).await.map(|()| ExitCode::SUCCESS),
         }
     }
 }
@@ -79,15 +68,4 @@ impl<'a> OverrideView<'a> {
             fields: read.fields(),
         }
     }
-}
-
-/// Reads a file, or standard input if the path is `-`.
-fn read(path: &Path) -> Result<String, CommandError> {
-    let text = if path.as_os_str() == "-" {
-        let mut text = String::new();
-        io::stdin().lock().read_to_string(&mut text).map(|_| text)
-    } else {
-        guarded_fs::read_to_string(path)
-    };
-    text.map_err(|error| CommandError::usage(format!("could not read {}: {error}", path.display())))
 }

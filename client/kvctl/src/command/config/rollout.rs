@@ -17,15 +17,8 @@ use crate::{
 ///
 /// The rollout continues as long as the instances report that they use the new values and are healthy. It is reverted as
 /// soon as one rejects them, becomes unhealthy or stops reporting.
-#[derive(Debug, clap::Args)]
-#[command(arg_required_else_help = true)]
-pub(crate) struct Rollout {
-    #[command(subcommand)]
-    action: Action,
-}
-
 #[derive(Debug, Subcommand)]
-enum Action {
+pub(crate) enum Rollout {
     Start(start::Start),
     #[command(visible_aliases = ["list", "show"])]
     Status(status::Status),
@@ -39,7 +32,7 @@ enum Action {
 
 #[derive(Debug, clap::Args)]
 #[command(mut_arg("prefix", prefix::required("Prefix of the rollout")))]
-struct Named {
+pub(crate) struct Named {
     #[command(flatten)]
     prefix: PrefixArgument,
 }
@@ -47,18 +40,18 @@ struct Named {
 impl Rollout {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
         let client = session.connect().await?;
-        let (prefix, done) = match self.action {
-            Action::Start(command) => return command.run(session, &client).await,
-            Action::Status(command) => return command.run(session, &client).await,
-            Action::Pause(Named { prefix }) => {
+        let (prefix, done) = match self {
+            Self::Start(command) => return command.run(session, &client).await,
+            Self::Status(command) => return command.run(session, &client).await,
+            Self::Pause(Named { prefix }) => {
                 client.rollouts().pause(prefix.as_str()).await?;
                 (prefix, "paused")
             }
-            Action::Resume(Named { prefix }) => {
+            Self::Resume(Named { prefix }) => {
                 client.rollouts().resume(prefix.as_str()).await?;
                 (prefix, "continued")
             }
-            Action::Revert(Named { prefix }) => {
+            Self::Revert(Named { prefix }) => {
                 let reason = "reverted by an operator";
                 client.rollouts().revert(prefix.as_str(), reason).await?;
                 (prefix, "reverted")

@@ -13,15 +13,8 @@ use crate::{error::CommandError, session::Session};
 /// Show what services expect of their settings, and check files against that
 ///
 /// Services publish schemas themselves. A change that a running service does not accept is refused.
-#[derive(Debug, clap::Args)]
-#[command(arg_required_else_help = true)]
-pub(crate) struct Schema {
-    #[command(subcommand)]
-    action: Action,
-}
-
 #[derive(Debug, Subcommand)]
-enum Action {
+pub(crate) enum Schema {
     #[command(visible_alias = "list")]
     Show(show::Show),
     Check(check::Check),
@@ -30,10 +23,10 @@ enum Action {
 
 impl Schema {
     pub(crate) async fn run(self, session: &Session) -> Result<ExitCode, CommandError> {
-        match self.action {
-            Action::Show(command) => command.run(session).await.map(|()| ExitCode::SUCCESS),
-            Action::Check(command) => command.run(session).await,
-            Action::Publish(command) => command.run(session).await.map(|()| ExitCode::SUCCESS),
+        match self {
+            Self::Show(command) => command.run(session).await.map(|()| ExitCode::SUCCESS),
+            Self::Check(command) => command.run(session).await,
+            Self::Publish(command) => command.run(session).await.map(|()| ExitCode::SUCCESS),
         }
     }
 }

@@ -15,6 +15,7 @@ use crate::{
         pace::{self, Pace},
         start,
     },
+    convert::arguments::ArgExt as _,
     error::CommandError,
     session::Session,
 };
@@ -22,15 +23,8 @@ use crate::{
 /// Propose a change, and approve or reject those of others
 ///
 /// For prefixes that nobody may change alone: see `Approval` in docs/reference/safe-changes.md.
-#[derive(Debug, clap::Args)]
-#[command(arg_required_else_help = true)]
-pub(crate) struct Change {
-    #[command(subcommand)]
-    action: Action,
-}
-
 #[derive(Debug, Subcommand)]
-enum Action {
+pub(crate) enum Change {
     Propose(propose::Propose),
     List(show::List),
     Show(Named),
@@ -40,7 +34,7 @@ enum Action {
 
 /// Show what a proposal changes
 #[derive(Debug, clap::Args)]
-struct Named {
+pub(crate) struct Named {
     /// Name of the proposal, as `kvctl change list` shows it
     name: String,
 
@@ -53,7 +47,7 @@ struct Named {
 /// Nothing is written if one of its keys has changed since it was proposed.
 #[derive(Debug, clap::Args)]
 #[command(mut_group("Pace", |group| group.requires("rollout")))]
-struct Approve {
+pub(crate) struct Approve {
     /// Name of the proposal, as `kvctl change list` shows it
     name: String,
 
@@ -75,31 +69,26 @@ struct Approve {
 
 /// Reject a proposal, or withdraw an own one
 #[derive(Debug, clap::Args)]
-struct Reject {
+pub(crate) struct Reject {
     /// Name of the proposal, as `kvctl change list` shows it
     name: String,
 
     /// Why
-    #[arg(
-        long,
-        value_name = "TEXT",
-        default_value = "",
-        hide_default_value = true
-    )]
+    #[arg(long, optional_text())]
     reason: String,
 }
 
 impl Change {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
-        match self.action {
-            Action::Propose(command) => command.run(session).await,
-            Action::List(command) => command.run(session).await,
-            Action::Show(Named { name, reveal }) => {
+        match self {
+            Self::Propose(command) => command.run(session).await,
+            Self::List(command) => command.run(session).await,
+            Self::Show(Named { name, reveal }) => {
                 let client = session.connect().await?;
                 let found = find(&client, &name).await?;
                 show::show(session, &client, found, &reveal).await
             }
-            Action::Approve(approve) => {
+            Self::Approve(approve) => {
                 let client = session.connect_to_write(approve.force).await?;
                 let found = find(&client, &approve.name).await?;
                 let changes = client.changes();
@@ -123,7 +112,7 @@ impl Change {
                 };
                 done(session, &approve.name, "applied", revision)
             }
-            Action::Reject(Reject { name, reason }) => {
+            Self::Reject(Reject { name, reason }) => {
                 let client = session.connect().await?;
                 let found = find(&client, &name).await?;
                 let revision = client.changes().reject(&found, reason).await?;

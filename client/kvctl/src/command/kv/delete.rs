@@ -7,14 +7,14 @@ use serde_json::json;
 
 use crate::{
     convert::{
-        arguments::{expected, parse_key},
+        arguments::{ArgExt as _, expected, parse_key},
         prefix::Prefix,
         text::count,
         view::KeyView,
     },
     error::CommandError,
     prompt, schemas,
-    selection::{Selection, for_dry_run},
+    selection::{Selection, count_in, for_dry_run},
     session::Session,
 };
 
@@ -40,12 +40,7 @@ pub(crate) struct Delete {
     if_revision: Option<u64>,
 
     /// Note that is stored in the key's history
-    #[arg(
-        long,
-        value_name = "TEXT",
-        default_value = "",
-        hide_default_value = true
-    )]
+    #[arg(long, optional_text())]
     note: String,
 
     /// Write even if the schema of a running service refuses it. The history records that
@@ -129,12 +124,8 @@ async fn has_keys(client: &Client, folder: &Prefix) -> bool {
 
 /// 0 if they cannot be counted, as without the right to read them.
 async fn count_keys(client: &Client, range: &KeyRange) -> u32 {
-    let options = RangeOptions {
-        count_only: true,
-        ..RangeOptions::default()
-    };
-    let page = client.range(range.clone(), options).await;
-    page.map_or(0, |page| page.count.try_into().unwrap_or(u32::MAX))
+    let count = count_in(client, range.clone()).await;
+    count.map_or(0, |count| count.try_into().unwrap_or(u32::MAX))
 }
 
 /// Lists what the deletion would remove.

@@ -9,7 +9,7 @@ use serde_json::json;
 use super::diff;
 use crate::{
     convert::{
-        arguments::parse_key,
+        arguments::{ArgExt as _, parse_key},
         value::{self, RawValue},
         view::{KeyView, join},
     },
@@ -29,12 +29,7 @@ pub(crate) struct Edit {
     key: Key,
 
     /// Note that is stored in the key's history
-    #[arg(
-        long,
-        value_name = "TEXT",
-        default_value = "",
-        hide_default_value = true
-    )]
+    #[arg(long, optional_text())]
     note: String,
 
     /// Write even if the schema of a running service refuses it. The history records that

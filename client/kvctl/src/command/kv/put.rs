@@ -10,7 +10,7 @@ use serde_json::json;
 
 use crate::{
     convert::{
-        arguments::{expected, parse_key},
+        arguments::{ArgExt as _, expected, parse_key},
         value::{self, RawValue},
         view::{KeyView, join},
     },
@@ -50,12 +50,7 @@ pub(crate) struct Put {
     if_revision: Option<u64>,
 
     /// Note that is stored in the key's history
-    #[arg(
-        long,
-        value_name = "TEXT",
-        default_value = "",
-        hide_default_value = true
-    )]
+    #[arg(long, optional_text())]
     note: String,
 
     /// Replace a secret with this plaintext value, which everyone who may read the key can see

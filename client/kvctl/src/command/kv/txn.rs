@@ -2,13 +2,13 @@
 
 mod file;
 
-use std::{io::Read as _, path::PathBuf};
+use std::path::PathBuf;
 
-use holdfast_client::{OperationResult, Transacted, guarded_fs};
+use holdfast_client::{OperationResult, Transacted};
 use serde_json::{Value as Json, json};
 
 use crate::{
-    convert::{entry, text::count, view::EntryView},
+    convert::{arguments::read_text, entry, text::count, view::EntryView},
     error::CommandError,
     session::Session,
 };
@@ -34,7 +34,7 @@ pub(crate) struct Txn {
 
 impl Txn {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
-        let text = self.read()?;
+        let text = read_text(&self.file)?;
         let parsed = file::parse(&text).map_err(|error| {
             let name = self.file.display();
             CommandError::usage(format!(
@@ -62,18 +62,6 @@ impl Txn {
             ));
         }
         Ok(())
-    }
-
-    fn read(&self) -> Result<String, CommandError> {
-        let mut text = String::new();
-        let read = if self.file.as_os_str() == "-" {
-            std::io::stdin().read_to_string(&mut text).map(|_| text)
-        } else {
-            guarded_fs::read_to_string(&self.file)
-        };
-        read.map_err(|error| {
-            CommandError::usage(format!("could not read {}: {error}", self.file.display()))
-        })
     }
 }
 

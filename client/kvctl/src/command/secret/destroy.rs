@@ -5,7 +5,7 @@ use serde_json::json;
 
 use crate::{
     convert::{
-        arguments::{parse_key, parse_revision},
+        arguments::{ArgExt as _, parse_key, parse_revision},
         text::count,
         view::{KeyView, join},
     },
@@ -35,12 +35,7 @@ pub(crate) struct Destroy {
     yes: bool,
 
     /// Note that is stored in the key's history, not encrypted
-    #[arg(
-        long,
-        value_name = "TEXT",
-        default_value = "",
-        hide_default_value = true
-    )]
+    #[arg(long, optional_text())]
     note: String,
 }
 

@@ -3,7 +3,7 @@
 use holdfast_client::{Alphabet, Expected, Key, Recipe, SecretPutOptions, WriteError, limits};
 
 use crate::{
-    convert::arguments::{expected, parse_key},
+    convert::arguments::{ArgExt as _, expected, parse_key},
     error::CommandError,
     plaintext::{self, is_printable},
     session::Session,
@@ -40,12 +40,7 @@ pub(crate) struct Generate {
     if_revision: Option<u64>,
 
     /// Note that is stored in the key's history, not encrypted
-    #[arg(
-        long,
-        value_name = "TEXT",
-        default_value = "",
-        hide_default_value = true
-    )]
+    #[arg(long, optional_text())]
     note: String,
 
     /// Write also a key that a running service does not accept. The history says so

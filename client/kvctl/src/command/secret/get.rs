@@ -12,7 +12,7 @@ use zeroize::Zeroizing;
 use crate::{
     arguments::Format,
     convert::{
-        arguments::{consistency, file_to_write, parse_key, parse_revision},
+        arguments::{ArgExt as _, consistency, file_to_write, parse_key, parse_revision},
         time,
         view::{KeyView, MetadataView},
     },
@@ -40,12 +40,7 @@ pub(crate) struct Get {
     local: bool,
 
     /// Reason for the audit log; if the policy requires one, you are asked at a terminal
-    #[arg(
-        long,
-        value_name = "TEXT",
-        default_value = "",
-        hide_default_value = true
-    )]
+    #[arg(long, optional_text())]
     reason: String,
 
     /// File to create, readable only by you [default: standard output]

@@ -8,7 +8,7 @@ use holdfast_model::secret::type_of;
 use super::plain_versions;
 use crate::{
     command::kv::change,
-    convert::arguments::{expected, parse_key},
+    convert::arguments::{ArgExt as _, expected, parse_key},
     error::CommandError,
     plaintext::{self, SecretArgument},
     prompt::Prompt,
@@ -57,12 +57,7 @@ pub(crate) struct Put {
     forget_history: bool,
 
     /// Note that is stored in the key's history, not encrypted
-    #[arg(
-        long,
-        value_name = "TEXT",
-        default_value = "",
-        hide_default_value = true
-    )]
+    #[arg(long, optional_text())]
     note: String,
 
     /// Write also a key that a running service does not accept. The history says so

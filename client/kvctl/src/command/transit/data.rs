@@ -8,30 +8,20 @@ use holdfast_client::transit::{
 use serde_json::json;
 use zeroize::Zeroizing;
 
-use crate::{error::CommandError, plaintext, session::Session};
+use crate::{convert::arguments::ArgExt as _, error::CommandError, plaintext, session::Session};
 
 #[derive(Debug, clap::Args)]
-pub(super) struct Data {
+pub(crate) struct Data {
     /// Name of the key
     name: TransitName,
     /// Text that is not stored in the ciphertext, but must be the same to decrypt it
-    #[arg(
-        long,
-        value_name = "TEXT",
-        default_value = "",
-        hide_default_value = true
-    )]
+    #[arg(long, optional_text())]
     associated_data: String,
     /// For a key that was created with --derived: the context, which must be the same to decrypt
     #[arg(long, value_name = "TEXT")]
     key_context: Option<String>,
     /// Reason for the audit log, which records that the key was read
-    #[arg(
-        long,
-        value_name = "TEXT",
-        default_value = "",
-        hide_default_value = true
-    )]
+    #[arg(long, optional_text())]
     reason: String,
 }
 

@@ -17,7 +17,7 @@ use crate::{
 ///
 /// Without options, shows the rule. Options replace all of it: those that are left out get their defaults.
 #[derive(Debug, clap::Args)]
-pub(super) struct Rule {
+pub(crate) struct Rule {
     /// Name of the receiver
     name: ReceiverName,
 

@@ -9,7 +9,7 @@ use crate::{error::CommandError, plaintext, session::Session};
 
 /// Add or replace a receiver; one with credentials is stored as a secret
 #[derive(Debug, clap::Args)]
-pub(super) struct Set {
+pub(crate) struct Set {
     /// Name of the receiver
     name: ReceiverName,
 

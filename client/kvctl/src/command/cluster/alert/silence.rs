@@ -10,7 +10,7 @@ use crate::{convert::duration, error::CommandError, session::Session};
 
 /// Hold notifications back during planned work; what still holds afterwards is sent then
 #[derive(Debug, clap::Args)]
-pub(super) struct Silence {
+pub(crate) struct Silence {
     /// Name of the receiver [default: all]
     name: Option<ReceiverName>,
 

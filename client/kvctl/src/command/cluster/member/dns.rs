@@ -11,7 +11,7 @@ use crate::{convert::duration, error::CommandError, session::Session};
 ///
 /// A context with the endpoint srv:_holdfast._tcp.DOMAIN then finds them, also at new addresses after a disaster.
 #[derive(Debug, clap::Args)]
-pub(super) struct Dns {
+pub(crate) struct Dns {
     /// Domain of the records, such as shop.example
     #[arg(value_parser = domain)]
     domain: String,

@@ -5,9 +5,10 @@ use std::{path::PathBuf, process::ExitCode, time::SystemTime};
 use holdfast_client::Override;
 use serde_json::json;
 
-use super::{OverrideView, read};
+use super::OverrideView;
 use crate::{
     convert::{
+        arguments::read_text,
         time::{self, from_system_time},
         view::join,
     },
@@ -29,7 +30,7 @@ pub(crate) struct Show {
 impl Show {
     pub(super) fn run(self, session: &Session) -> Result<ExitCode, CommandError> {
         let context = session.own_context()?;
-        let text = read(&self.file)?;
+        let text = read_text(&self.file)?;
         let output = &session.output;
         let read = match Override::inspect(&context, &text, SystemTime::now()) {
             Ok(read) => read,

@@ -10,10 +10,10 @@ use clap::ValueEnum;
 use holdfast_client::{Override, OverrideFormat, OverrideTerms};
 use serde_json::json;
 
-use super::{OverrideView, read};
+use super::OverrideView;
 use crate::{
     convert::{
-        arguments::file_to_write,
+        arguments::{file_to_write, read_text},
         duration,
         time::{self, from_system_time},
         view::join,
@@ -72,7 +72,7 @@ impl Sign {
                  FOLDER`, which needs no server, and name it with --context",
             ));
         }
-        let fields = read(&self.file)?;
+        let fields = read_text(&self.file)?;
         let terms = OverrideTerms {
             prefix: self.prefix.clone(),
             lifetime: self.expires,

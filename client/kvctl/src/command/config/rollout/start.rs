@@ -22,7 +22,7 @@ use crate::{
     "prefix",
     prefix::required("Prefix of the settings, as the services name it")
 ))]
-pub(super) struct Start {
+pub(crate) struct Start {
     #[command(flatten)]
     prefix: PrefixArgument,
 

@@ -18,7 +18,7 @@ use crate::{
     "prefix",
     prefix::optional("Only the rollout for this prefix [default: the latest one of each prefix]")
 ))]
-pub(super) struct Status {
+pub(crate) struct Status {
     #[command(flatten)]
     prefix: PrefixArgument,
 }

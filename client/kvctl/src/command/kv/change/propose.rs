@@ -7,7 +7,7 @@ use holdfast_client::{Key, Value, ValueKind, formats::import_prefix};
 use crate::{
     command::kv::{import::source::FileArguments, put},
     convert::{
-        arguments::parse_key,
+        arguments::{ArgExt as _, parse_key},
         value::{self, RawValue},
     },
     error::CommandError,
@@ -17,7 +17,7 @@ use crate::{
 
 /// Propose a value for a key, or all settings of a file
 #[derive(Debug, clap::Args)]
-pub(super) struct Propose {
+pub(crate) struct Propose {
     /// Key to change
     #[arg(value_parser = parse_key, required_unless_present = "file", conflicts_with = "file")]
     key: Option<Key>,
@@ -55,12 +55,7 @@ pub(super) struct Propose {
     secret: Vec<String>,
 
     /// Note for the reviewer and the history
-    #[arg(
-        long,
-        value_name = "TEXT",
-        default_value = "",
-        hide_default_value = true
-    )]
+    #[arg(long, optional_text())]
     note: String,
 }
 

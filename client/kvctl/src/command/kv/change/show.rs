@@ -27,7 +27,7 @@ use crate::{
     "prefix",
     prefix::optional("Only proposals under this prefix [default: all]")
 ))]
-pub(super) struct List {
+pub(crate) struct List {
     #[command(flatten)]
     prefix: PrefixArgument,
 

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use holdfast_client::{
-    Client, KeyRange, RangeOptions,
+    Client, KeyRange,
     formats::{self, Dialect, FileContent, FileFormat, SettingsFile, import_prefix},
 };
 use maud::{Markup, html};
@@ -24,6 +24,7 @@ use crate::{
     convert::text::count,
     error::CommandError,
     output::Output,
+    selection::count_in,
 };
 
 pub(in crate::console::pages) fn form(request: &Request) -> Reply {
@@ -147,15 +148,7 @@ fn read(request: &Request, prefix: &str) -> Result<(SettingsFile, FileContent), 
 
 /// A dry run reads every key with the prefix.
 async fn check_size(client: &Client, prefix: &str) -> Result<(), CommandError> {
-    let options = RangeOptions {
-        count_only: true,
-        ..RangeOptions::default()
-    };
-    match client
-        .range(KeyRange::prefix(prefix.to_owned()), options)
-        .await?
-        .count
-    {
+    match count_in(client, KeyRange::prefix(prefix.to_owned())).await? {
         0..=MAX_EXISTING_KEYS => Ok(()),
         keys => Err(CommandError::usage(format!(
             "{prefix} has {keys} keys, and the console compares at most {MAX_EXISTING_KEYS}; use `kvctl import`"

@@ -1,6 +1,6 @@
 //! The layers of a parameter (`@role:NAME`, `@node:NAME`), and the one that applies to a service.
 
-use holdfast_client::{Capability, Key, KeyRange, Place, RangeOptions};
+use holdfast_client::{Capability, Key, KeyRange, Place};
 use maud::{Markup, html};
 
 use crate::{
@@ -11,6 +11,7 @@ use crate::{
         view::{Tone, field, keys, table},
     },
     error::CommandError,
+    selection::count_in,
 };
 
 /// Empty if the key has no layers, or the operator may not read them.
@@ -33,11 +34,7 @@ pub(super) async fn section(
     {
         return Ok(html! {});
     }
-    let options = RangeOptions {
-        count_only: true,
-        ..RangeOptions::default()
-    };
-    match client.range(KeyRange::prefix(prefix), options).await?.count {
+    match count_in(client, KeyRange::prefix(prefix)).await? {
         0 => return Ok(html! {}),
         1..=MAX_LAYERS => {}
         count => {
