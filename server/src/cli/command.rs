@@ -105,6 +105,7 @@ enum Command {
     ///
     /// For an operator whose certificate has expired. Needs no connection and no certificate, but access to the node's
     /// folder; the node may be running.
+    #[command(subcommand)]
     #[command(after_help = "Example:\n  kvd operator renew --dir /var/lib/holdfast")]
     Operator(OperatorArguments),
     /// Run the node of a folder

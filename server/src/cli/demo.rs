@@ -17,7 +17,10 @@ use holdfast_client::{
 use holdfast_os::StopSignals;
 
 use self::{check::Nodes, progress::Progress, service::Service, summary::Summary};
-use crate::cli::dev::{ClusterError, Home, LocalCluster};
+use crate::cli::{
+    dev::{ClusterError, Home, LocalCluster},
+    run::runtime,
+};
 
 /// Why the demo did not complete.
 #[derive(Debug, thiserror::Error)]
@@ -49,10 +52,7 @@ pub enum DemoError {
 /// Runs the demo. `true`: no errors and no lost writes.
 pub fn run() -> Result<bool, DemoError> {
     // The main thread must start the nodes: on Linux they are killed when the thread that started them ends.
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?;
-    runtime.block_on(async {
+    runtime()?.block_on(async {
         let mut stop = StopSignals::listen()?;
         let home = Home::open(None)?;
         let mut progress = Progress::begin();

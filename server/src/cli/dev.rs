@@ -20,6 +20,8 @@ pub use cluster::{ClusterError, LocalCluster};
 
 use holdfast_kernel::dir::files::{self, Mode};
 
+use crate::cli::run::runtime;
+
 /// Options of `kvd dev`.
 #[derive(Clone, Debug)]
 pub struct DevOptions {
@@ -51,10 +53,7 @@ pub enum DevError {
 /// Runs until ctrl-c.
 pub fn run(options: &DevOptions) -> Result<(), DevError> {
     // The main thread must start the nodes: on Linux they are killed when the thread that started them ends.
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?;
-    runtime.block_on(serve(options))
+    runtime()?.block_on(serve(options))
 }
 
 async fn serve(options: &DevOptions) -> Result<(), DevError> {

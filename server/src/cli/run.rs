@@ -115,8 +115,8 @@ fn configure(dir: &mut NodeDir, options: &RunOptions) -> Result<(), DirError> {
     })
 }
 
-/// The node has threads of its own; this one serves metrics and waits for signals.
-fn runtime() -> io::Result<Runtime> {
+/// A runtime on the calling thread. That suffices for every command, since a node has threads of its own.
+pub(super) fn runtime() -> io::Result<Runtime> {
     Builder::new_current_thread().enable_all().build()
 }
 

@@ -19,7 +19,7 @@ use super::{
 use crate::{
     cli::{
         owner::AsOwner,
-        run::forbid_core_dumps,
+        run::{forbid_core_dumps, runtime},
         start::{kit::Kit, unit},
     },
     setup::init::{InitOptions, init},
@@ -91,10 +91,7 @@ impl InitArguments {
         }
         let root = Context::from(unit::start(chosen.dir)?.root?);
         anstream::println!("{} serves at {}.\n", node.name, node.advertise);
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()?;
-        Ok(runtime
+        Ok(runtime()?
             .block_on(finish(&root, &kit, node.key_protector))
             .map_err(Incomplete)?)
     }

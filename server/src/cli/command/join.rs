@@ -14,7 +14,11 @@ use super::{
     start::{Chosen, StartArguments, dir_of_the_unit},
 };
 use crate::{
-    cli::{owner::AsOwner, run::forbid_core_dumps, start::unit},
+    cli::{
+        owner::AsOwner,
+        run::{forbid_core_dumps, runtime},
+        start::unit,
+    },
     setup::join::{JoinOptions, join},
 };
 
@@ -101,10 +105,7 @@ impl JoinArguments {
             token: self.token.clone(),
             patience: JOIN_TIMEOUT,
         };
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()?;
-        let dir = runtime.block_on(join(&options, SystemTime::now()))?;
+        let dir = runtime()?.block_on(join(&options, SystemTime::now()))?;
         let configuration = dir.configuration();
         anstream::println!(
             "{} joined as node {} of cluster {}.",

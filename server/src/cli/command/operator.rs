@@ -2,7 +2,7 @@
 
 use std::{error::Error, path::PathBuf, time::SystemTime};
 
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 use holdfast_kernel::dir::{CONTEXT, NodeDir, node_key};
 
 use super::absolute;
@@ -11,15 +11,8 @@ use crate::{
     setup::operator::{ADMIN, Issuer},
 };
 
-#[derive(Debug, Args)]
-#[command(arg_required_else_help = true)]
-pub(super) struct OperatorArguments {
-    #[command(subcommand)]
-    action: Action,
-}
-
 #[derive(Debug, Subcommand)]
-enum Action {
+pub(super) enum OperatorArguments {
     /// Write a context with a new key and certificate
     ///
     /// The operator keeps its roles. Revoke it instead if somebody else may have its old key.
@@ -43,12 +36,12 @@ enum Action {
 
 impl OperatorArguments {
     pub(super) fn execute(self) -> Result<(), Box<dyn Error>> {
-        let Action::Renew {
+        let Self::Renew {
             dir,
             name,
             out,
             passphrase_fd,
-        } = self.action;
+        } = self;
         let mut owner = AsOwner::of(&dir)?;
         let mut node = NodeDir::open_without_lock(owner.path())?;
         if node.has_sealed_keys() {

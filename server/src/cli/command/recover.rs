@@ -15,7 +15,10 @@ use holdfast_os::guarded_fs;
 
 use super::{absolute, start_command};
 use crate::{
-    cli::{owner::AsOwner, run::forbid_core_dumps},
+    cli::{
+        owner::AsOwner,
+        run::{forbid_core_dumps, runtime},
+    },
     features::recovery::recover::{self, Recovery},
 };
 
@@ -47,10 +50,7 @@ impl RecoverArguments {
         if !dir.configuration().witness {
             dir.unlock_with(owner.as_caller(|| node_key::unlock(&dir, self.passphrase_fd))??);
         }
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()?;
-        runtime.block_on(async {
+        runtime()?.block_on(async {
             match &self.save {
                 Some(path) => save(&owner, dir, path).await,
                 None => self.recover(&owner, dir).await,

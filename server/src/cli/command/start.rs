@@ -10,10 +10,10 @@ use holdfast_kernel::{
 use holdfast_os::{guarded_fs, net};
 use holdfast_proto::{NodeId, NodeName};
 use holdfast_seal::Protector;
-use tokio::runtime::Builder;
 
 use super::Addresses;
 use crate::cli::{
+    run::runtime,
     service_dir,
     start::{defaults, unit},
 };
@@ -63,8 +63,7 @@ impl Chosen<'_> {
         let advertise = self.addresses.advertise.as_deref();
         let (listen, advertise) = defaults::addresses(self.listen, advertise, self.token)?;
         // Later, the address would be in the certificate and in the list of members.
-        let runtime = Builder::new_current_thread().enable_all().build()?;
-        runtime.block_on(net::listen(&listen)).map_err(|error| {
+        runtime()?.block_on(net::listen(&listen)).map_err(|error| {
             let advice = net::listen_advice(&error);
             format!("cannot listen on {listen}: {error}; nothing was written; {advice} (--listen)")
         })?;
