@@ -7,6 +7,7 @@ use futures::{Stream, stream};
 use holdfast_core::{State, lock};
 use holdfast_kernel::{
     access::{Caller, Permit},
+    api::request::unpack,
     context::deadline,
 };
 use holdfast_proto::{
@@ -41,17 +42,10 @@ impl Election for ElectionService {
         let caller = Caller::of(&request);
         let author = caller.author().clone();
         let request = request.into_inner();
-        self.0
-            .permit_contending(&caller, &request.name, request.lease, short)
-            .await?;
-        let lease = self
-            .0
-            .contending_lease(&author, request.lease, short)
-            .await?;
         let entering = ContenderRequest {
-            author: author.clone(),
-            name: &request.name,
-            lease,
+            caller,
+            name: request.name.clone(),
+            lease: request.lease,
             value: request.value.clone(),
         };
         let (contender, there) = Contender::enter(&self.0, entering, short).await?;
@@ -68,19 +62,10 @@ impl Election for ElectionService {
             .await?;
         }
         contender.wait(long).await?;
-        // The caller's rights may have changed while it waited.
-        self.0
-            .permit_contending(
-                &caller,
-                &request.name,
-                request.lease,
-                lock_queue::recheck_deadline(),
-            )
-            .await?;
         let leader = LeaderKey {
             key: contender.key.clone(),
             rev: convert::signed(contender.created),
-            lease: convert::lease_number(Some(lease)),
+            lease: convert::lease_number(Some(contender.lease)),
             name: request.name,
         };
         contender.keep();
@@ -94,10 +79,8 @@ impl Election for ElectionService {
         &self,
         request: Request<ProclaimRequest>,
     ) -> Result<Response<ProclaimResponse>, Status> {
-        let deadline = deadline::of(request.metadata());
-        let caller = Caller::of(&request);
+        let (request, caller, deadline) = unpack(request);
         let author = caller.author().clone();
-        let request = request.into_inner();
         let (key, created) = contender(request.leader)?;
         let may = |state: &State, permit: &Permit| permit.proclaim(state, &key);
         self.0.permit(&caller, deadline, may).await?;
@@ -146,12 +129,8 @@ impl Election for ElectionService {
             name: request.into_inner().name,
             seen: None,
         };
-        let leaders = stream::unfold(Some(observer), |observer| async move {
-            let mut observer = observer?;
-            match observer.next().await {
-                Ok(leader) => Some((Ok(leader), Some(observer))),
-                Err(status) => Some((Err(status), None)),
-            }
+        let leaders = stream::try_unfold(observer, |mut observer| async move {
+            Ok(Some((observer.next().await?, observer)))
         });
         Ok(Response::new(Box::pin(leaders)))
     }
@@ -160,10 +139,9 @@ impl Election for ElectionService {
         &self,
         request: Request<ResignRequest>,
     ) -> Result<Response<ResignResponse>, Status> {
-        let deadline = deadline::of(request.metadata());
-        let caller = Caller::of(&request);
+        let (request, caller, deadline) = unpack(request);
         let author = caller.author().clone();
-        let (key, created) = contender(request.into_inner().leader)?;
+        let (key, created) = contender(request.leader)?;
         let may = |state: &State, permit: &Permit| permit.leave_lock(state, &key);
         self.0.permit(&caller, deadline, may).await?;
         let revision = lock_queue::leave(&self.0, &author, key, created, deadline).await?;

@@ -6,6 +6,7 @@ use holdfast_core::ReplyBody;
 use holdfast_kernel::{
     access::Caller,
     admission::{Actor, Body, Change},
+    api::request::unpack,
     cluster_version,
     context::deadline,
 };
@@ -30,17 +31,13 @@ impl Kv for KvService {
         &self,
         request: Request<RangeRequest>,
     ) -> Result<Response<RangeResponse>, Status> {
-        let deadline = deadline::of(request.metadata());
-        let caller = Caller::of(&request);
-        let request = request.into_inner();
+        let (request, caller, deadline) = unpack(request);
         let answer = self.0.range(&caller, request, deadline).await?;
         Ok(Response::new(answer))
     }
 
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
-        let deadline = deadline::of(request.metadata());
-        let caller = Caller::of(&request);
-        let request = request.into_inner();
+        let (request, caller, deadline) = unpack(request);
         check::put(&request)?;
         self.0
             .allow_write(&convert::range(&request.key, &bytes::Bytes::new()))?;
@@ -65,9 +62,7 @@ impl Kv for KvService {
         &self,
         request: Request<DeleteRangeRequest>,
     ) -> Result<Response<DeleteRangeResponse>, Status> {
-        let deadline = deadline::of(request.metadata());
-        let caller = Caller::of(&request);
-        let request = request.into_inner();
+        let (request, caller, deadline) = unpack(request);
         check::delete(&request)?;
         self.0
             .allow_write(&convert::range(&request.key, &request.range_end))?;
@@ -93,12 +88,8 @@ impl Kv for KvService {
     }
 
     async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
-        let deadline = deadline::of(request.metadata());
-        let caller = Caller::of(&request);
-        let answer = self
-            .0
-            .transact(&caller, request.into_inner(), deadline)
-            .await?;
+        let (request, caller, deadline) = unpack(request);
+        let answer = self.0.transact(&caller, request, deadline).await?;
         Ok(Response::new(answer))
     }
 

@@ -14,7 +14,7 @@ use holdfast_core::{ReplyBody, State};
 use holdfast_kernel::{
     access::{Caller, Permit},
     admission::Body,
-    api::lease,
+    api::{lease, request::unpack},
     context::deadline,
 };
 use holdfast_proto::{
@@ -40,9 +40,8 @@ impl Lease for LeaseService {
         &self,
         request: Request<LeaseGrantRequest>,
     ) -> Result<Response<LeaseGrantResponse>, Status> {
-        let deadline = deadline::of(request.metadata());
-        let author = Caller::of(&request).author().clone();
-        let request = request.into_inner();
+        let (request, caller, deadline) = unpack(request);
+        let author = caller.author().clone();
         let granted = self
             .0
             .grant(&author, request.id, request.ttl, deadline)
@@ -54,9 +53,8 @@ impl Lease for LeaseService {
         &self,
         request: Request<LeaseRevokeRequest>,
     ) -> Result<Response<LeaseRevokeResponse>, Status> {
-        let deadline = deadline::of(request.metadata());
-        let caller = Caller::of(&request);
-        let lease = convert::lease(request.into_inner().id).ok_or_else(error::lease_not_found)?;
+        let (request, caller, deadline) = unpack(request);
+        let lease = convert::lease(request.id).ok_or_else(error::lease_not_found)?;
         let may = |state: &State, permit: &Permit| permit.end_lease(state, lease.get());
         self.0.permit(&caller, deadline, may).await?;
         let body = Body::LeaseRevoke(log::LeaseRevoke { lease: lease.get() });
@@ -95,9 +93,7 @@ impl Lease for LeaseService {
         &self,
         request: Request<LeaseTimeToLiveRequest>,
     ) -> Result<Response<LeaseTimeToLiveResponse>, Status> {
-        let deadline = deadline::of(request.metadata());
-        let caller = Caller::of(&request);
-        let request = request.into_inner();
+        let (request, caller, deadline) = unpack(request);
         self.0.barrier(deadline).await?;
         let id = convert::lease(request.id);
         if let Some(id) = id.filter(|_| request.keys) {

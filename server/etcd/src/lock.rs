@@ -6,7 +6,7 @@ use holdfast_core::State;
 use holdfast_kernel::{
     access::{Caller, Permit},
     admission::{Actor, Change},
-    context::deadline,
+    api::request::unpack,
 };
 use holdfast_proto::{
     etcd::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse, lock_server::Lock},
@@ -28,32 +28,15 @@ impl Lock for LockService {
     async fn lock(&self, request: Request<LockRequest>) -> Result<Response<LockResponse>, Status> {
         let (short, long) = lock_queue::deadlines(request.metadata());
         let caller = Caller::of(&request);
-        let author = caller.author().clone();
         let request = request.into_inner();
-        self.0
-            .permit_contending(&caller, &request.name, request.lease, short)
-            .await?;
-        let lease = self
-            .0
-            .contending_lease(&author, request.lease, short)
-            .await?;
         let entering = ContenderRequest {
-            author,
-            name: &request.name,
-            lease,
+            caller,
+            name: request.name,
+            lease: request.lease,
             value: bytes::Bytes::new(),
         };
         let (contender, _) = Contender::enter(&self.0, entering, short).await?;
         contender.wait(long).await?;
-        // The caller's rights may have changed while it waited.
-        self.0
-            .permit_contending(
-                &caller,
-                &request.name,
-                request.lease,
-                lock_queue::recheck_deadline(),
-            )
-            .await?;
         let key = contender.key.clone();
         contender.keep();
         Ok(Response::new(LockResponse {
@@ -66,9 +49,8 @@ impl Lock for LockService {
         &self,
         request: Request<UnlockRequest>,
     ) -> Result<Response<UnlockResponse>, Status> {
-        let deadline = deadline::of(request.metadata());
-        let caller = Caller::of(&request);
-        let key = request.into_inner().key;
+        let (request, caller, deadline) = unpack(request);
+        let key = request.key;
         if key.is_empty() {
             return Err(error::empty_key());
         }

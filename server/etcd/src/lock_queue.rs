@@ -13,10 +13,11 @@ use std::{
 };
 
 use bytes::Bytes;
-use holdfast_core::{OperationResult, ReplyBody, State, lock};
+use holdfast_core::{OperationResult, ReplyBody, State, TransactionResult, lock};
 use holdfast_kernel::{
     access::{Caller, Permit},
     admission::{Actor, Change},
+    api::transaction::step,
     context::deadline,
 };
 use holdfast_proto::{
@@ -36,8 +37,9 @@ use super::{EtcdApi, convert, error, permit};
 /// A contender that is removed when dropped, unless it is kept.
 pub(super) struct Contender {
     api: Arc<EtcdApi>,
-    author: Arc<str>,
-    name: Bytes,
+    request: ContenderRequest,
+    /// The lease of the request, or one that was granted for it.
+    pub(super) lease: LeaseId,
     pub(super) key: Bytes,
     /// The revision that created the key. It is the position in the queue and the fencing token.
     pub(super) created: u64,
@@ -45,10 +47,11 @@ pub(super) struct Contender {
 }
 
 /// A request to take part in a lock or an election.
-pub(super) struct ContenderRequest<'a> {
-    pub(super) author: Arc<str>,
-    pub(super) name: &'a [u8],
-    pub(super) lease: LeaseId,
+pub(super) struct ContenderRequest {
+    pub(super) caller: Caller,
+    pub(super) name: Bytes,
+    /// 0: none.
+    pub(super) lease: i64,
     pub(super) value: Bytes,
 }
 
@@ -56,19 +59,24 @@ impl Contender {
     /// Joins the queue, or finds the existing contender of the lease and returns its key.
     pub(super) async fn enter(
         api: &Arc<EtcdApi>,
-        entering: ContenderRequest<'_>,
+        request: ContenderRequest,
         deadline: Instant,
     ) -> Result<(Self, Option<KeyValue>), Status> {
-        let mut key = entering.name.to_vec();
-        key.extend_from_slice(format!("/{:x}", entering.lease.get()).as_bytes());
-        if key.len() > limits::KEY_BYTES || entering.value.len() > limits::VALUE_BYTES {
+        api.permit_contending(&request, deadline).await?;
+        let author = request.caller.author();
+        let lease = api
+            .contending_lease(author, request.lease, deadline)
+            .await?;
+        let mut key = request.name.to_vec();
+        key.extend_from_slice(format!("/{:x}", lease.get()).as_bytes());
+        if key.len() > limits::KEY_BYTES || request.value.len() > limits::VALUE_BYTES {
             return Err(error::too_large());
         }
         let key = Bytes::from(key);
         let put = Kind::Put(v1::PutOperation {
             key: key.clone(),
-            value: Some(convert::value(entering.value)),
-            lease: entering.lease.get(),
+            value: Some(convert::value(request.value.clone())),
+            lease: lease.get(),
             ..v1::PutOperation::default()
         });
         let read = Kind::Range(v1::RangeOperation {
@@ -77,30 +85,21 @@ impl Contender {
         });
         let transaction = v1::Transaction {
             compare: vec![is_created_at(&key, 0)],
-            then: vec![operation(put)],
-            otherwise: vec![operation(read)],
+            then: vec![step(put)],
+            otherwise: vec![step(read)],
         };
-        let reply = api
-            .write(
-                Actor::Contender(entering.author.to_string()),
-                Change::Transact(transaction),
-                deadline,
-            )
-            .await?;
-        let ReplyBody::Transact(result) = reply.body else {
-            return Err(error::unexpected());
-        };
+        let (revision, result) = transact(api, author, transaction, deadline).await?;
         let there = match result.results.first() {
             Some(OperationResult::Range(found)) => found.entries.first().map(convert::found),
             _ => None,
         };
         let created = there
             .as_ref()
-            .map_or(reply.revision, |pair| pair.create_revision.cast_unsigned());
+            .map_or(revision, |pair| pair.create_revision.cast_unsigned());
         let contender = Self {
             api: api.clone(),
-            author: entering.author,
-            name: Bytes::copy_from_slice(entering.name),
+            request,
+            lease,
             key,
             created,
             kept: false,
@@ -108,7 +107,7 @@ impl Contender {
         Ok((contender, there))
     }
 
-    /// Waits until this contender is first.
+    /// Waits until this contender is first, and checks the caller's rights again, which may have changed meanwhile.
     pub(super) async fn wait(&self, until: Option<Instant>) -> Result<(), Status> {
         loop {
             self.api
@@ -120,16 +119,18 @@ impl Contender {
                 .await
                 .map_err(|status| error::from_native(&status))?;
             // Local state may be old: a quorum has to confirm that the contender is first.
-            let step = Instant::now() + BARRIER_TIMEOUT;
+            let limit = Instant::now() + BARRIER_TIMEOUT;
             self.api
-                .barrier(until.map_or(step, |until| until.min(step)))
+                .barrier(until.map_or(limit, |until| until.min(limit)))
                 .await?;
             match self.api.context.read(|state| self.position(state)) {
-                Position::First => return Ok(()),
+                Position::First => break,
                 Position::Gone => return Err(error::session_expired()),
                 Position::Behind => {}
             }
         }
+        let deadline = Instant::now() + RECHECK_TIMEOUT;
+        self.api.permit_contending(&self.request, deadline).await
     }
 
     /// Leaves the contender in the queue when the call ends.
@@ -145,7 +146,7 @@ impl Contender {
             Some(own) if own.meta.created.get() == self.created => {}
             _ => return Position::Gone,
         }
-        match lock::holder_by_name(state, &self.name) {
+        match lock::holder_by_name(state, &self.request.name) {
             Some((key, _)) if key.as_bytes() == self.key => Position::First,
             _ => Position::Behind,
         }
@@ -165,7 +166,7 @@ impl Drop for Contender {
             // When a node stops, the client repeats the call at another node and keeps its position.
             return;
         }
-        let (api, author) = (self.api.clone(), self.author.clone());
+        let (api, author) = (self.api.clone(), self.request.caller.author().clone());
         let (key, created) = (self.key.clone(), self.created);
         tokio::spawn(async move {
             let deadline = Instant::now() + CLEANUP_TIMEOUT;
@@ -231,41 +232,46 @@ async fn if_created(
 ) -> Result<(u64, bool), Status> {
     let transaction = v1::Transaction {
         compare: vec![is_created_at(key, created)],
-        then: vec![operation(kind)],
+        then: vec![step(kind)],
         otherwise: Vec::new(),
     };
-    let reply = api
-        .write(
-            Actor::Contender(author.to_owned()),
-            Change::Transact(transaction),
-            deadline,
-        )
-        .await?;
+    let (revision, result) = transact(api, author, transaction, deadline).await?;
+    Ok((revision, result.succeeded))
+}
+
+/// Applies a transaction of a contender. Returns the current revision and the result.
+async fn transact(
+    api: &EtcdApi,
+    author: &str,
+    transaction: v1::Transaction,
+    deadline: Instant,
+) -> Result<(u64, TransactionResult), Status> {
+    let actor = Actor::Contender(author.to_owned());
+    let change = Change::Transact(transaction);
+    let reply = api.write(actor, change, deadline).await?;
     match reply.body {
-        ReplyBody::Transact(result) => Ok((reply.revision, result.succeeded)),
+        ReplyBody::Transact(result) => Ok((reply.revision, result)),
         _ => Err(error::unexpected()),
     }
 }
 
 impl EtcdApi {
     /// Checks that the caller may contend for a name and use the lease.
-    pub(super) async fn permit_contending(
+    async fn permit_contending(
         &self,
-        caller: &Caller,
-        name: &[u8],
-        lease: i64,
+        request: &ContenderRequest,
         deadline: Instant,
     ) -> Result<(), Status> {
-        let contenders = permit::contenders(name);
+        let contenders = permit::contenders(&request.name);
         let may = |state: &State, permit: &Permit| {
             permit.lock(&contenders)?;
-            permit.use_lease(state, lease.cast_unsigned())
+            permit.use_lease(state, request.lease.cast_unsigned())
         };
-        self.permit(caller, deadline, may).await
+        self.permit(&request.caller, deadline, may).await
     }
 
     /// Returns the caller's lease, or grants one that is not renewed, as etcd does.
-    pub(super) async fn contending_lease(
+    async fn contending_lease(
         &self,
         author: &str,
         lease: i64,
@@ -294,17 +300,6 @@ fn is_created_at(key: &Bytes, revision: u64) -> v1::Compare {
 
 fn single(key: &Bytes) -> v1::KeyRange {
     convert::wire_range(key.clone(), Bytes::new())
-}
-
-fn operation(kind: Kind) -> v1::Operation {
-    v1::Operation {
-        operation: Some(kind),
-    }
-}
-
-/// Returns the deadline for checking the caller's rights again after a wait.
-pub(super) fn recheck_deadline() -> Instant {
-    Instant::now() + RECHECK_TIMEOUT
 }
 
 const RECHECK_TIMEOUT: Duration = Duration::from_secs(2);

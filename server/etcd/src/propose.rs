@@ -10,7 +10,7 @@ use std::{
 };
 
 use holdfast_core::{Reply, State};
-use holdfast_kernel::admission::{Actor, Body, Change, Failure, Proposal, Write};
+use holdfast_kernel::admission::{Actor, Body, Change, Failure, Write};
 use holdfast_proto::{RequestId, SessionId};
 use parking_lot::Mutex;
 use tonic::Status;
@@ -88,13 +88,11 @@ impl EtcdApi {
         deadline: Instant,
     ) -> Result<Reply, Status> {
         let session = self.sessions.take();
-        let proposal = Proposal {
-            request: Some(session.request().into()),
-            author: author.to_owned(),
-            note: String::new(),
-            body,
-        };
-        self.answer(self.context.submit(proposal, deadline).await)
+        let request = Some(session.request().into());
+        let submitted = self
+            .context
+            .submit(request, author.to_owned(), body, deadline);
+        self.answer(submitted.await)
     }
 
     fn answer(&self, result: Result<Reply, Failure>) -> Result<Reply, Status> {

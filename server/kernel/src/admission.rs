@@ -38,7 +38,7 @@ use tonic::Status;
 use self::review::Verdict;
 pub use self::{
     change::{Change, Step},
-    proposal::{Body, Failure, Proposal},
+    proposal::{Body, Failure},
 };
 use crate::{
     access::{Caller, Denied},

@@ -39,9 +39,7 @@ pub async fn require(
         version,
         members: members.collect(),
     });
-    context
-        .propose_own(context.author(), String::new(), body, deadline)
-        .await?;
+    context.propose_own(body, deadline).await?;
     tracing::info!(version, "the cluster version was raised");
     context.barrier(deadline).await
 }

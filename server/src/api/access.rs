@@ -16,8 +16,8 @@ use holdfast_core::{
 };
 use holdfast_kernel::{
     access::{Caller, Required},
-    admission::{Body, Proposal},
-    api::{convert, history::on_blocking_thread},
+    admission::Body,
+    api::{convert, history::on_blocking_thread, request::unpack},
     cluster_version,
     context::{NodeContext, deadline},
     status::invalid,
@@ -58,13 +58,8 @@ impl AccessService {
         body: Body,
         deadline: std::time::Instant,
     ) -> Result<Option<v1::Header>, Status> {
-        let proposal = Proposal {
-            request: id,
-            author: caller.author().to_string(),
-            note: String::new(),
-            body,
-        };
-        let reply = self.context.propose(proposal, deadline).await?;
+        let author = caller.author().to_string();
+        let reply = self.context.propose(id, author, body, deadline).await?;
         Ok(self.context.header(reply.revision))
     }
 
@@ -115,8 +110,7 @@ impl Access for AccessService {
         &self,
         request: Request<v1::RoleSetRequest>,
     ) -> Result<Response<v1::RoleSetResponse>, Status> {
-        let (deadline, caller) = (deadline::of(request.metadata()), Caller::of(&request));
-        let request = request.into_inner();
+        let (request, caller, deadline) = unpack(request);
         let role = request.role.unwrap_or_default();
         let role = Role::try_from(role).map_err(invalid)?;
         check_identity_rules(&role)?;
@@ -147,8 +141,7 @@ impl Access for AccessService {
         &self,
         request: Request<v1::RoleChangeRequest>,
     ) -> Result<Response<v1::RoleSetResponse>, Status> {
-        let (deadline, caller) = (deadline::of(request.metadata()), Caller::of(&request));
-        let request = request.into_inner();
+        let (request, caller, deadline) = unpack(request);
         let (add, remove) = (request.add, request.remove);
         let change = RoleChange::try_from(log::RoleChange { add, remove }).map_err(invalid)?;
         check_identity_rules(&change.add)?;
@@ -165,8 +158,7 @@ impl Access for AccessService {
         &self,
         request: Request<v1::RoleRemoveRequest>,
     ) -> Result<Response<v1::RoleRemoveResponse>, Status> {
-        let (deadline, caller) = (deadline::of(request.metadata()), Caller::of(&request));
-        let request = request.into_inner();
+        let (request, caller, deadline) = unpack(request);
         let body = Body::RoleRemove(log::RoleRemove { name: request.name });
         let header = self
             .change(&caller, request.request, body, deadline)
@@ -190,8 +182,7 @@ impl Access for AccessService {
         &self,
         request: Request<v1::GrantChangeRequest>,
     ) -> Result<Response<v1::GrantChangeResponse>, Status> {
-        let (deadline, caller) = (deadline::of(request.metadata()), Caller::of(&request));
-        let request = request.into_inner();
+        let (request, caller, deadline) = unpack(request);
         if !request.add.is_empty() {
             self.context
                 .read(|state| sign_in::check_not_a_person(state, &request.identity))?;
@@ -227,8 +218,8 @@ impl Access for AccessService {
         &self,
         request: Request<v1::IdentityIssueRequest>,
     ) -> Result<Response<v1::IdentityIssueResponse>, Status> {
-        let (deadline, caller) = (deadline::of(request.metadata()), Caller::of(&request));
-        let issued = issue::issue(self, &caller, request.into_inner(), deadline);
+        let (request, caller, deadline) = unpack(request);
+        let issued = issue::issue(self, &caller, request, deadline);
         issued.await.map(Response::new)
     }
 
@@ -248,8 +239,7 @@ impl Access for AccessService {
         &self,
         request: Request<v1::CertificateRevokeRequest>,
     ) -> Result<Response<v1::CertificateRevokeResponse>, Status> {
-        let (deadline, caller) = (deadline::of(request.metadata()), Caller::of(&request));
-        let request = request.into_inner();
+        let (request, caller, deadline) = unpack(request);
         let change = Change::CertificateRevoke(log::CertificateRevoke {
             identity: request.identity,
             id: request.id,
@@ -264,9 +254,8 @@ impl Access for AccessService {
         &self,
         request: Request<v1::TokenCreateRequest>,
     ) -> Result<Response<v1::TokenCreateResponse>, Status> {
-        let (deadline, caller) = (deadline::of(request.metadata()), Caller::of(&request));
-        let created =
-            enrolment::create_token(&self.context, &caller, request.into_inner(), deadline);
+        let (request, caller, deadline) = unpack(request);
+        let created = enrolment::create_token(&self.context, &caller, request, deadline);
         created.await.map(Response::new)
     }
 
@@ -288,8 +277,7 @@ impl Access for AccessService {
         &self,
         request: Request<v1::TokenRevokeRequest>,
     ) -> Result<Response<v1::TokenRevokeResponse>, Status> {
-        let (deadline, caller) = (deadline::of(request.metadata()), Caller::of(&request));
-        let request = request.into_inner();
+        let (request, caller, deadline) = unpack(request);
         let change = Change::TokenRevoke(request.id);
         let header = self
             .change_identity(&caller, request.request, change, deadline)
@@ -301,8 +289,8 @@ impl Access for AccessService {
         &self,
         request: Request<v1::EnrollRequest>,
     ) -> Result<Response<v1::EnrollResponse>, Status> {
-        let (deadline, caller) = (deadline::of(request.metadata()), Caller::of(&request));
-        let enrolled = enrolment::enroll(self, &caller, request.into_inner(), deadline);
+        let (request, caller, deadline) = unpack(request);
+        let enrolled = enrolment::enroll(self, &caller, request, deadline);
         enrolled.await.map(Response::new)
     }
 
@@ -334,8 +322,7 @@ impl Access for AccessService {
         &self,
         request: Request<v1::IdentityRevokeRequest>,
     ) -> Result<Response<v1::IdentityRevokeResponse>, Status> {
-        let (deadline, caller) = (deadline::of(request.metadata()), Caller::of(&request));
-        let request = request.into_inner();
+        let (request, caller, deadline) = unpack(request);
         let body = Body::IdentityRevoke(log::IdentityRevoke {
             identity: request.identity,
         });

@@ -7,9 +7,9 @@ use std::{sync::Arc, time::Instant};
 
 use holdfast_kernel::{
     access::Caller,
-    admission::{Actor, Body, Change, Proposal, Write, review},
-    api::{convert::unexpected, history, rollback},
-    context::{NodeContext, deadline},
+    admission::{Actor, Body, Change, Write, review},
+    api::{convert::unexpected, history, request::unpack, rollback},
+    context::NodeContext,
     status::Reason,
 };
 use holdfast_proto::{
@@ -64,19 +64,16 @@ impl Kv for KvService {
         &self,
         request: Request<v1::RangeRequest>,
     ) -> Result<Response<v1::RangeResponse>, Status> {
-        let (deadline, caller) = (deadline::of(request.metadata()), Caller::of(&request));
-        range::range(&self.context, request.into_inner(), &caller, deadline)
-            .await
-            .map(Response::new)
+        let (request, caller, deadline) = unpack(request);
+        let response = range::range(&self.context, request, &caller, deadline).await?;
+        Ok(Response::new(response))
     }
 
     async fn put(
         &self,
         request: Request<v1::PutRequest>,
     ) -> Result<Response<v1::PutResponse>, Status> {
-        let deadline = deadline::of(request.metadata());
-        let caller = Caller::of(&request);
-        let request = request.into_inner();
+        let (request, caller, deadline) = unpack(request);
         let put = v1::PutOperation {
             key: request.key,
             value: request.value,
@@ -112,9 +109,7 @@ impl Kv for KvService {
         &self,
         request: Request<v1::DeleteRequest>,
     ) -> Result<Response<v1::DeleteResponse>, Status> {
-        let deadline = deadline::of(request.metadata());
-        let caller = Caller::of(&request);
-        let request = request.into_inner();
+        let (request, caller, deadline) = unpack(request);
         let delete = v1::DeleteOperation {
             range: request.range,
             previous: request.previous,
@@ -149,9 +144,7 @@ impl Kv for KvService {
         &self,
         request: Request<v1::TransactRequest>,
     ) -> Result<Response<v1::TransactResponse>, Status> {
-        let deadline = deadline::of(request.metadata());
-        let caller = Caller::of(&request);
-        let request = request.into_inner();
+        let (request, caller, deadline) = unpack(request);
         let transaction = request.transaction.unwrap_or_default();
         refuse_sealed(&transaction)?;
         let write = Write {
@@ -160,60 +153,50 @@ impl Kv for KvService {
             ignores_schemas: request.ignore_schemas,
             ..Write::new(Actor::Client(caller), Change::Transact(transaction))
         };
-        let reply = self.context.write(write, deadline).await?.into_wire();
-        let Some(reply::Body::Transact(result)) = reply.body else {
-            return Err(unexpected());
-        };
-        Ok(Response::new(v1::TransactResponse {
-            header: self.context.header(reply.revision),
-            revision: reply.revision,
-            result: Some(result),
-        }))
+        let response = transact(&self.context, write, deadline).await?;
+        Ok(Response::new(response))
     }
 
     async fn history(
         &self,
         request: Request<v1::HistoryRequest>,
     ) -> Result<Response<v1::HistoryResponse>, Status> {
-        let (deadline, caller) = (deadline::of(request.metadata()), Caller::of(&request));
-        history::history(
+        let (request, caller, deadline) = unpack(request);
+        let response = history::history(
             &self.context,
-            request.into_inner(),
+            request,
             &caller,
             stored::has_revoked,
             deadline,
         )
-        .await
-        .map(Response::new)
+        .await?;
+        Ok(Response::new(response))
     }
 
     async fn diff(
         &self,
         request: Request<v1::DiffRequest>,
     ) -> Result<Response<v1::DiffResponse>, Status> {
-        let (deadline, caller) = (deadline::of(request.metadata()), Caller::of(&request));
-        history::diff(&self.context, request.into_inner(), &caller, deadline)
-            .await
-            .map(Response::new)
+        let (request, caller, deadline) = unpack(request);
+        let response = history::diff(&self.context, request, &caller, deadline).await?;
+        Ok(Response::new(response))
     }
 
     async fn rollback(
         &self,
         request: Request<v1::RollbackRequest>,
     ) -> Result<Response<v1::RollbackResponse>, Status> {
-        let (deadline, caller) = (deadline::of(request.metadata()), Caller::of(&request));
-        rollback::rollback(&self.context, request.into_inner(), &caller, deadline)
-            .await
-            .map(Response::new)
+        let (request, caller, deadline) = unpack(request);
+        let response = rollback::rollback(&self.context, request, &caller, deadline).await?;
+        Ok(Response::new(response))
     }
 
     async fn approve(
         &self,
         request: Request<v1::ApproveRequest>,
     ) -> Result<Response<v1::ApproveResponse>, Status> {
-        let (deadline, caller) = (deadline::of(request.metadata()), Caller::of(&request));
-        let revision =
-            proposals::approve(&self.context, request.into_inner(), &caller, deadline).await?;
+        let (request, caller, deadline) = unpack(request);
+        let revision = proposals::approve(&self.context, request, &caller, deadline).await?;
         Ok(Response::new(v1::ApproveResponse {
             header: self.context.header(revision),
             revision,
@@ -224,8 +207,7 @@ impl Kv for KvService {
         &self,
         request: Request<v1::CheckRequest>,
     ) -> Result<Response<v1::CheckResponse>, Status> {
-        let (deadline, caller) = (deadline::of(request.metadata()), Caller::of(&request));
-        let request = request.into_inner();
+        let (request, caller, deadline) = unpack(request);
         if !request.batches.is_empty() {
             self.rehearse(request.batches, &caller, deadline).await?;
         }
@@ -243,9 +225,8 @@ impl Kv for KvService {
         &self,
         request: Request<v1::CompactRequest>,
     ) -> Result<Response<v1::CompactResponse>, Status> {
-        let deadline = deadline::of(request.metadata());
-        let author = Caller::of(&request).author().to_string();
-        let request = request.into_inner();
+        let (request, caller, deadline) = unpack(request);
+        let author = caller.author().to_string();
         let compact = |revision| {
             Body::Compact(log::Compact {
                 revision,
@@ -261,9 +242,9 @@ impl Kv for KvService {
             else {
                 break;
             };
-            let done =
-                self.context
-                    .propose_own(author.clone(), String::new(), compact(step), deadline);
+            let done = self
+                .context
+                .propose_for(author.clone(), compact(step), deadline);
             match done.await {
                 // A repeat of this request may have been faster.
                 Err(status) if !Reason::Compacted.is_of(&status) => return Err(status),
@@ -271,7 +252,10 @@ impl Kv for KvService {
             }
         }
         let body = compact(request.revision);
-        let reply = self.write(request.request, author, body, deadline).await?;
+        let reply = self
+            .context
+            .propose(request.request, author, body, deadline)
+            .await?;
         Ok(Response::new(v1::CompactResponse {
             header: self.context.header(reply.revision),
         }))
@@ -281,36 +265,37 @@ impl Kv for KvService {
         &self,
         request: Request<v1::SetRetentionRequest>,
     ) -> Result<Response<v1::SetRetentionResponse>, Status> {
-        let deadline = deadline::of(request.metadata());
-        let author = Caller::of(&request).author().to_string();
-        let request = request.into_inner();
+        let (request, caller, deadline) = unpack(request);
+        let author = caller.author().to_string();
         let body = Body::SetRetention(log::SetRetention {
             prefix: request.prefix,
             retention: request.retention,
         });
-        let reply = self.write(request.request, author, body, deadline).await?;
+        let reply = self
+            .context
+            .propose(request.request, author, body, deadline)
+            .await?;
         Ok(Response::new(v1::SetRetentionResponse {
             header: self.context.header(reply.revision),
         }))
     }
 }
 
-impl KvService {
-    async fn write(
-        &self,
-        request: Option<v1::RequestId>,
-        author: String,
-        body: Body,
-        deadline: std::time::Instant,
-    ) -> Result<log::Reply, Status> {
-        let proposal = Proposal {
-            request,
-            author,
-            note: String::new(),
-            body,
-        };
-        Ok(self.context.propose(proposal, deadline).await?.into_wire())
-    }
+/// Applies a write that is a transaction.
+pub(super) async fn transact(
+    context: &Arc<NodeContext>,
+    write: Write,
+    deadline: Instant,
+) -> Result<v1::TransactResponse, Status> {
+    let reply = context.write(write, deadline).await?.into_wire();
+    let Some(reply::Body::Transact(result)) = reply.body else {
+        return Err(unexpected());
+    };
+    Ok(v1::TransactResponse {
+        header: context.header(reply.revision),
+        revision: reply.revision,
+        result: Some(result),
+    })
 }
 
 /// Clients may not supply ciphertext: a node encrypts secrets.

@@ -12,7 +12,7 @@ use holdfast_core::{State, ValueLocation, VersionId, VersionMeta};
 use holdfast_kernel::{
     access::{Caller, Permit},
     admission::{Actor, Change, Failure, Write},
-    api::{convert, history},
+    api::{convert, history, request::unpack, transaction::step},
     audit::{Entry, action},
     context::{
         NodeContext,
@@ -25,7 +25,7 @@ use holdfast_model::{certificate, cluster_version::SECRET_TYPES};
 use holdfast_proto::{
     Key, Revision, Value,
     log::v1::{self as log, reply},
-    v1::{self, secrets_server::Secrets},
+    v1::{self, operation::Operation as Kind, secrets_server::Secrets},
 };
 use holdfast_seal::{SecretBytes, envelope};
 use tonic::{Request, Response, Status};
@@ -52,9 +52,7 @@ impl Secrets for SecretsService {
         &self,
         request: Request<v1::SecretPutRequest>,
     ) -> Result<Response<v1::SecretPutResponse>, Status> {
-        let deadline = deadline::of(request.metadata());
-        let caller = Caller::of(&request);
-        let request = request.into_inner();
+        let (request, caller, deadline) = unpack(request);
         let key = convert::key(request.key.clone())?;
         let check = |state: &State, permit: &Permit| {
             permit.create(key.as_bytes())?;
@@ -95,9 +93,7 @@ impl Secrets for SecretsService {
         &self,
         request: Request<v1::SecretTransactRequest>,
     ) -> Result<Response<v1::TransactResponse>, Status> {
-        let deadline = deadline::of(request.metadata());
-        let caller = Caller::of(&request);
-        let request = request.into_inner();
+        let (request, caller, deadline) = unpack(request);
         let plain = request.plain.unwrap_or_default();
         let mut transaction = plain.transaction.unwrap_or_default();
         kv::refuse_sealed(&transaction)?;
@@ -110,9 +106,7 @@ impl Secrets for SecretsService {
                 secret_type: has_types.then_some(secret.secret_type),
                 ..v1::PutOperation::default()
             };
-            transaction.then.push(v1::Operation {
-                operation: Some(v1::operation::Operation::Put(put)),
-            });
+            transaction.then.push(step(Kind::Put(put)));
         }
         let write = Write {
             request: plain.request,
@@ -120,15 +114,8 @@ impl Secrets for SecretsService {
             ignores_schemas: plain.ignore_schemas,
             ..Write::new(Actor::Client(caller), Change::Transact(transaction))
         };
-        let reply = self.context.write(write, deadline).await?.into_wire();
-        let Some(reply::Body::Transact(result)) = reply.body else {
-            return Err(convert::unexpected());
-        };
-        Ok(Response::new(v1::TransactResponse {
-            header: self.context.header(reply.revision),
-            revision: reply.revision,
-            result: Some(result),
-        }))
+        let response = kv::transact(&self.context, write, deadline).await?;
+        Ok(Response::new(response))
     }
 
     async fn reveal(
@@ -184,39 +171,34 @@ impl Secrets for SecretsService {
         &self,
         request: Request<v1::RevealFolderRequest>,
     ) -> Result<Response<v1::RevealFolderResponse>, Status> {
-        let (deadline, caller) = (deadline::of(request.metadata()), Caller::of(&request));
-        folder::reveal(self, request.into_inner(), &caller, deadline)
-            .await
-            .map(Response::new)
+        let (request, caller, deadline) = unpack(request);
+        let response = folder::reveal(self, request, &caller, deadline).await?;
+        Ok(Response::new(response))
     }
 
     async fn confirm_folders(
         &self,
         request: Request<v1::ConfirmFoldersRequest>,
     ) -> Result<Response<v1::ConfirmFoldersResponse>, Status> {
-        let (deadline, caller) = (deadline::of(request.metadata()), Caller::of(&request));
-        folder::confirm(&self.context, request.into_inner(), &caller, deadline)
-            .await
-            .map(Response::new)
+        let (request, caller, deadline) = unpack(request);
+        let response = folder::confirm(&self.context, request, &caller, deadline).await?;
+        Ok(Response::new(response))
     }
 
     async fn folder_history(
         &self,
         request: Request<v1::FolderHistoryRequest>,
     ) -> Result<Response<v1::FolderHistoryResponse>, Status> {
-        let (deadline, caller) = (deadline::of(request.metadata()), Caller::of(&request));
-        folder_history::read(&self.context, request.into_inner(), &caller, deadline)
-            .await
-            .map(Response::new)
+        let (request, caller, deadline) = unpack(request);
+        let response = folder_history::read(&self.context, request, &caller, deadline).await?;
+        Ok(Response::new(response))
     }
 
     async fn destroy(
         &self,
         request: Request<v1::SecretDestroyRequest>,
     ) -> Result<Response<v1::SecretDestroyResponse>, Status> {
-        let deadline = deadline::of(request.metadata());
-        let caller = Caller::of(&request);
-        let request = request.into_inner();
+        let (request, caller, deadline) = unpack(request);
         let intent = request.intent();
         let key = convert::key(request.key)?;
         let owner = certificate::of_part(&key).filter(|_| certificate::is_private_key(&key));

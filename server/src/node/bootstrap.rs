@@ -61,10 +61,7 @@ async fn form_cluster(context: &NodeContext, dir: &NodeDir, public_key: Bytes) {
             public_key: public_key.clone(),
         });
         let deadline = Instant::now() + PROPOSAL_TIMEOUT;
-        if let Err(status) = context
-            .propose_own(context.author(), String::new(), body, deadline)
-            .await
-        {
+        if let Err(status) = context.propose_own(body, deadline).await {
             tracing::warn!(%status, "the cluster is not formed yet");
             tokio::time::sleep(POLL_INTERVAL).await;
         }

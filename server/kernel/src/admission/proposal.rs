@@ -19,14 +19,6 @@ use crate::{
     status::{self, Reason},
 };
 
-/// A command with its author and note.
-pub struct Proposal {
-    pub request: Option<v1::RequestId>,
-    pub author: String,
-    pub note: String,
-    pub body: Body,
-}
-
 macro_rules! bodies {
     ($($name:ident),+) => {
         /// The commands of the log except a [`Change`](super::Change) of keys.
@@ -70,40 +62,51 @@ pub enum Failure {
 
 impl NodeContext {
     /// Proposes a caller's command and returns its result.
-    pub async fn propose(&self, proposal: Proposal, deadline: Instant) -> Result<Reply, Status> {
-        Ok(self.submit(proposal, deadline).await?)
+    pub async fn propose(
+        &self,
+        request: Option<v1::RequestId>,
+        author: String,
+        body: Body,
+        deadline: Instant,
+    ) -> Result<Reply, Status> {
+        Ok(self.submit(request, author, body, deadline).await?)
     }
 
-    /// Proposes a command of the node itself. It is applied at most once, also if it is repeated after an
-    /// unknown outcome.
-    pub async fn propose_own(
+    /// Proposes a command under a request id of the node itself. It is applied at most once, also if it is repeated
+    /// after an unknown outcome.
+    pub async fn propose_for(
         &self,
         author: String,
-        note: String,
         body: Body,
         deadline: Instant,
     ) -> Result<Reply, Status> {
         let request = self.session.request();
-        let proposal = Proposal {
-            request: Some(request.id().into()),
-            author,
-            note,
-            body,
-        };
-        self.propose(proposal, deadline).await
+        let id = Some(request.id().into());
+        self.propose(id, author, body, deadline).await
+    }
+
+    /// Like [`Self::propose_for`], with the node as the author.
+    pub async fn propose_own(&self, body: Body, deadline: Instant) -> Result<Reply, Status> {
+        self.propose_for(self.author(), body, deadline).await
     }
 
     /// Like [`Self::propose`], for an API with other errors.
-    pub async fn submit(&self, proposal: Proposal, deadline: Instant) -> Result<Reply, Failure> {
-        if matches!(proposal.body, Body::LeaseGrant(_)) {
+    pub async fn submit(
+        &self,
+        request: Option<v1::RequestId>,
+        author: String,
+        body: Body,
+        deadline: Instant,
+    ) -> Result<Reply, Failure> {
+        if matches!(body, Body::LeaseGrant(_)) {
             self.check_leases_usable()?;
         }
         let command = log::Command {
-            request: proposal.request,
-            author: proposal.author,
-            note: proposal.note,
+            request,
+            author,
+            note: String::new(),
             guard: None,
-            body: Some(proposal.body.into()),
+            body: Some(body.into()),
         };
         self.submit_command(command, deadline).await
     }

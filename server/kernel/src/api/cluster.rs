@@ -24,7 +24,8 @@ use tonic::{Request, Response, Status};
 
 use crate::{
     access::{Caller, Permit, Required},
-    admission::{Body, Proposal},
+    admission::Body,
+    api::request::unpack,
     cluster_version,
     context::{
         NodeContext, deadline,
@@ -44,22 +45,6 @@ pub struct ClusterService {
 impl ClusterService {
     pub fn new(context: Arc<NodeContext>) -> Self {
         Self { context }
-    }
-
-    async fn propose(
-        &self,
-        request: Option<v1::RequestId>,
-        author: String,
-        body: Body,
-        deadline: Instant,
-    ) -> Result<log::Reply, Status> {
-        let proposal = Proposal {
-            request,
-            author,
-            note: String::new(),
-            body,
-        };
-        Ok(self.context.propose(proposal, deadline).await?.into_wire())
     }
 }
 
@@ -149,11 +134,10 @@ impl Cluster for ClusterService {
         &self,
         request: Request<v1::CreateTokenRequest>,
     ) -> Result<Response<v1::CreateTokenResponse>, Status> {
-        let deadline = deadline::of(request.metadata());
-        let author = Caller::of(&request).author().to_string();
-        join::create_token(self, request.into_inner(), author, deadline)
-            .await
-            .map(Response::new)
+        let (request, caller, deadline) = unpack(request);
+        let author = caller.author().to_string();
+        let response = join::create_token(&self.context, request, author, deadline).await?;
+        Ok(Response::new(response))
     }
 
     async fn join(
@@ -162,7 +146,7 @@ impl Cluster for ClusterService {
     ) -> Result<Response<v1::JoinResponse>, Status> {
         let deadline = deadline::of(request.metadata());
         let (_, caller, request) = request.into_parts();
-        join::join(self, request, &caller, deadline)
+        join::join(&self.context, request, &caller, deadline)
             .await
             .map(Response::new)
     }
@@ -171,15 +155,15 @@ impl Cluster for ClusterService {
         &self,
         request: Request<v1::PromoteRequest>,
     ) -> Result<Response<v1::PromoteResponse>, Status> {
-        let deadline = deadline::of(request.metadata());
-        let author = Caller::of(&request).author().to_string();
-        let request = request.into_inner();
+        let (request, caller, deadline) = unpack(request);
+        let author = caller.author().to_string();
         let body = Body::MemberUpdate(log::MemberUpdate {
             id: request.id,
             address: String::new(),
             role: v1::Role::Voter.into(),
         });
-        self.propose(request.request, author, body, deadline)
+        self.context
+            .propose(request.request, author, body, deadline)
             .await?;
         let id = NodeId(request.id);
         membership::wait_until(&self.context, deadline, |now| now.voters.contains(&id)).await?;
@@ -192,9 +176,9 @@ impl Cluster for ClusterService {
         &self,
         request: Request<v1::DemoteRequest>,
     ) -> Result<Response<v1::DemoteResponse>, Status> {
-        let deadline = deadline::of(request.metadata());
-        let author = Caller::of(&request).author().to_string();
-        let (context, request) = (&self.context, request.into_inner());
+        let (request, caller, deadline) = unpack(request);
+        let author = caller.author().to_string();
+        let context = &self.context;
         let id = NodeId(request.id);
         cluster_version::require(context, cluster_version::STANDBYS, "a standby", deadline).await?;
         context.barrier(deadline).await?;
@@ -204,7 +188,8 @@ impl Cluster for ClusterService {
             address: String::new(),
             role: v1::Role::Standby.into(),
         });
-        self.propose(request.request, author, body, deadline)
+        context
+            .propose(request.request, author, body, deadline)
             .await?;
         membership::wait_until(context, deadline, |now| !now.voters.contains(&id)).await?;
         Ok(Response::new(v1::DemoteResponse {
@@ -216,11 +201,9 @@ impl Cluster for ClusterService {
         &self,
         request: Request<v1::RemoveRequest>,
     ) -> Result<Response<v1::RemoveResponse>, Status> {
-        let deadline = deadline::of(request.metadata());
-        let caller = Caller::of(&request);
-        removal::remove(self, request.into_inner(), &caller, deadline)
-            .await
-            .map(Response::new)
+        let (request, caller, deadline) = unpack(request);
+        let response = removal::remove(&self.context, request, &caller, deadline).await?;
+        Ok(Response::new(response))
     }
 
     async fn authority_status(
@@ -247,11 +230,9 @@ impl Cluster for ClusterService {
         &self,
         request: Request<v1::RetireAuthorityRequest>,
     ) -> Result<Response<v1::RetireAuthorityResponse>, Status> {
-        let deadline = deadline::of(request.metadata());
-        let caller = Caller::of(&request);
-        rotation::retire(self, request.into_inner(), &caller, deadline)
-            .await
-            .map(Response::new)
+        let (request, caller, deadline) = unpack(request);
+        let response = rotation::retire(&self.context, request, &caller, deadline).await?;
+        Ok(Response::new(response))
     }
 
     async fn transfer_leader(

@@ -183,13 +183,13 @@ fn resolve(store: &Store, row: &AtRevision) -> Result<v1::Entry, Status> {
     Ok(convert::version(
         &row.key,
         &row.meta,
-        Some(value_of(store, row)?),
+        Some(value_at(store, &row.value)?),
     ))
 }
 
-/// Returns the value of a row, from memory or disk.
-pub(super) fn value_of(store: &Store, row: &AtRevision) -> Result<Value, Status> {
-    match &row.value {
+/// Returns a value from memory or disk.
+pub(super) fn value_at(store: &Store, location: &ValueLocation) -> Result<Value, Status> {
+    match location {
         ValueLocation::Memory(entry) => Ok(entry.value.clone()),
         ValueLocation::Disk(id) => value(store, id),
     }

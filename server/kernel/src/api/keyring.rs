@@ -12,9 +12,8 @@ use holdfast_seal::{EscrowProof, Protector};
 use tonic::{Request, Response, Status};
 
 use crate::{
-    access::Caller,
-    admission::{Body, Proposal},
-    api::cluster,
+    admission::Body,
+    api::{cluster, request::unpack},
     context::{NodeContext, deadline},
     status::{Reason, invalid},
     tasks::keyring::epochs,
@@ -50,11 +49,9 @@ impl Keyring for KeyringService {
         &self,
         request: Request<v1::InitRecoveryRequest>,
     ) -> Result<Response<v1::InitRecoveryResponse>, Status> {
-        let deadline = deadline::of(request.metadata());
-        let author = Caller::of(&request).author().to_string();
-        let epoch =
-            epochs::begin_with_recovery(&self.context, request.into_inner(), author, deadline)
-                .await?;
+        let (request, caller, deadline) = unpack(request);
+        let author = caller.author().to_string();
+        let epoch = epochs::begin_with_recovery(&self.context, request, author, deadline).await?;
         Ok(Response::new(v1::InitRecoveryResponse {
             header: self.context.header_now(),
             epoch,
@@ -86,9 +83,8 @@ impl Keyring for KeyringService {
         &self,
         request: Request<v1::VerifyRecoveryRequest>,
     ) -> Result<Response<v1::VerifyRecoveryResponse>, Status> {
-        let deadline = deadline::of(request.metadata());
-        let author = Caller::of(&request).author().to_string();
-        let request = request.into_inner();
+        let (request, caller, deadline) = unpack(request);
+        let author = caller.author().to_string();
         let challenge = fresh(&request.challenge, self.context.replica.now_ms())?;
         let proof: [u8; 32] = request.proof[..]
             .try_into()
@@ -108,13 +104,10 @@ impl Keyring for KeyringService {
             }
             recovery.set.clone()
         };
-        let proposal = Proposal {
-            request: request.request,
-            author,
-            note: String::new(),
-            body: Body::RecoveryVerified(log::RecoveryVerified { set }),
-        };
-        self.context.propose(proposal, deadline).await?;
+        let body = Body::RecoveryVerified(log::RecoveryVerified { set });
+        self.context
+            .propose(request.request, author, body, deadline)
+            .await?;
         Ok(Response::new(v1::VerifyRecoveryResponse {
             header: self.context.header_now(),
         }))
@@ -124,9 +117,8 @@ impl Keyring for KeyringService {
         &self,
         request: Request<v1::RotateRequest>,
     ) -> Result<Response<v1::RotateResponse>, Status> {
-        let deadline = deadline::of(request.metadata());
-        let author = Caller::of(&request).author().to_string();
-        let request = request.into_inner();
+        let (request, caller, deadline) = unpack(request);
+        let author = caller.author().to_string();
         let (id, reason) = (request.request, request.reason);
         let epoch = epochs::rotate(&self.context, id, author, &reason, deadline).await?;
         Ok(Response::new(v1::RotateResponse {

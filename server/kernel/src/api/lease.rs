@@ -22,8 +22,8 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::{
     access::{Caller, Permit},
-    admission::{Body, Proposal},
-    api::convert,
+    admission::Body,
+    api::{convert, request::unpack},
     context::{
         NodeContext, deadline,
         leader::{Leader, at_leader, not_leader},
@@ -50,24 +50,19 @@ impl Lease for LeaseService {
         &self,
         request: Request<v1::LeaseGrantRequest>,
     ) -> Result<Response<v1::LeaseGrantResponse>, Status> {
-        let deadline = deadline::of(request.metadata());
-        let author = Caller::of(&request).author().to_string();
-        let request = request.into_inner();
-        let proposal = Proposal {
-            request: request.request,
-            author,
-            note: String::new(),
-            body: Body::LeaseGrant(log::LeaseGrant {
-                lease: pick(request.lease),
-                ttl_ms: request.ttl_ms,
-            }),
-        };
-        let reply = self.context.propose(proposal, deadline).await?.into_wire();
+        let (request, caller, deadline) = unpack(request);
+        let author = caller.author().to_string();
+        let body = Body::LeaseGrant(log::LeaseGrant {
+            lease: pick(request.lease),
+            ttl_ms: request.ttl_ms,
+        });
+        let reply = self
+            .context
+            .propose(request.request, author, body, deadline)
+            .await?
+            .into_wire();
         let Some(reply::Body::LeaseGranted(granted)) = reply.body else {
-            return Err(Reason::Invalid.status(
-                "this request id was already used for another kind of request; use a new sequence number \
-                 for each request",
-            ));
+            return Err(convert::unexpected());
         };
         Ok(Response::new(v1::LeaseGrantResponse {
             header: self.context.header(reply.revision),
@@ -80,20 +75,17 @@ impl Lease for LeaseService {
         &self,
         request: Request<v1::LeaseRevokeRequest>,
     ) -> Result<Response<v1::LeaseRevokeResponse>, Status> {
-        let deadline = deadline::of(request.metadata());
-        let caller = Caller::of(&request);
+        let (request, caller, deadline) = unpack(request);
         let author = caller.author().to_string();
-        let request = request.into_inner();
         let lease = convert::lease(request.lease)?;
         let check = |state: &State, permit: &Permit| permit.end_lease(state, lease.get());
         self.context.permit(&caller, deadline, check).await?;
-        let proposal = Proposal {
-            request: request.request,
-            author,
-            note: String::new(),
-            body: Body::LeaseRevoke(log::LeaseRevoke { lease: lease.get() }),
-        };
-        let reply = self.context.propose(proposal, deadline).await?.into_wire();
+        let body = Body::LeaseRevoke(log::LeaseRevoke { lease: lease.get() });
+        let reply = self
+            .context
+            .propose(request.request, author, body, deadline)
+            .await?
+            .into_wire();
         let deleted = match reply.body {
             Some(reply::Body::Delete(result)) => result.deleted,
             _ => 0,
@@ -134,9 +126,7 @@ impl Lease for LeaseService {
         &self,
         request: Request<v1::LeaseTimeToLiveRequest>,
     ) -> Result<Response<v1::LeaseTimeToLiveResponse>, Status> {
-        let deadline = deadline::of(request.metadata());
-        let caller = Caller::of(&request);
-        let request = request.into_inner();
+        let (request, caller, deadline) = unpack(request);
         let id = convert::lease(request.lease)?;
         self.context.barrier(deadline).await?;
         if request.keys {

@@ -28,7 +28,7 @@ use self::contender::Contender;
 use crate::{
     access::{Caller, Permit},
     admission::{Actor, Change, Write},
-    api::convert,
+    api::{convert, request::unpack, transaction},
     context::{NodeContext, deadline},
     status::{Reason, invalid},
 };
@@ -118,9 +118,7 @@ impl Lock for LockService {
         &self,
         request: Request<v1::ProclaimRequest>,
     ) -> Result<Response<v1::ProclaimResponse>, Status> {
-        let deadline = deadline::of(request.metadata());
-        let caller = Caller::of(&request);
-        let request = request.into_inner();
+        let (request, caller, deadline) = unpack(request);
         let (name, lease) = parse_contender(&request.name, request.lease)?;
         self.permit(&caller, &name, lease, deadline).await?;
         let author = caller.author().to_string();
@@ -165,9 +163,8 @@ impl Lock for LockService {
         &self,
         request: Request<v1::LeaderRequest>,
     ) -> Result<Response<v1::LeaderResponse>, Status> {
-        let deadline = deadline::of(request.metadata());
-        let caller = Caller::of(&request);
-        let name = parse_name(&request.into_inner().name)?;
+        let (request, caller, deadline) = unpack(request);
+        let name = parse_name(&request.name)?;
         self.context.barrier(deadline).await?;
         self.permit_watching(&caller, &name, deadline).await?;
         let leader = self.context.read(|state| holder(state, &name));
@@ -183,9 +180,8 @@ impl Lock for LockService {
         &self,
         request: Request<v1::LeaderRequest>,
     ) -> Result<Response<Self::ObserveStream>, Status> {
-        let deadline = deadline::of(request.metadata());
-        let caller = Caller::of(&request);
-        let name = parse_name(&request.into_inner().name)?;
+        let (request, caller, deadline) = unpack(request);
+        let name = parse_name(&request.name)?;
         self.context.barrier(deadline).await?;
         self.permit_watching(&caller, &name, deadline).await?;
         let observer = Observer {
@@ -194,12 +190,8 @@ impl Lock for LockService {
             name,
             seen: None,
         };
-        let leaders = stream::unfold(Some(observer), |observer| async move {
-            let mut observer = observer?;
-            match observer.next().await {
-                Ok(leader) => Some((Ok(leader), Some(observer))),
-                Err(status) => Some((Err(status), None)),
-            }
+        let leaders = stream::try_unfold(observer, |mut observer| async move {
+            Ok(Some((observer.next().await?, observer)))
         });
         Ok(Response::new(Box::pin(leaders)))
     }
@@ -237,14 +229,12 @@ impl LockService {
         &self,
         request: Request<v1::LockReleaseRequest>,
     ) -> Result<Response<v1::LockReleaseResponse>, Status> {
-        let deadline = deadline::of(request.metadata());
-        let caller = Caller::of(&request);
-        let request = request.into_inner();
+        let (request, caller, deadline) = unpack(request);
         let (name, lease) = parse_contender(&request.name, request.lease)?;
         self.permit(&caller, &name, lease, deadline).await?;
         let author = caller.author().to_string();
         let key = contender::key(&name, lease)?;
-        let delete = Kind::Delete(contender::delete(&key));
+        let delete = transaction::delete(&key);
         let released = self
             .under_token(
                 request.request,
@@ -277,10 +267,8 @@ impl LockService {
             ));
         }
         let change = Change::Transact(v1::Transaction {
-            compare: vec![contender::is_created_at(key, token)],
-            then: vec![v1::Operation {
-                operation: Some(operation),
-            }],
+            compare: vec![transaction::has(key, v1::compare::Target::Created(token))],
+            then: vec![transaction::step(operation)],
             otherwise: Vec::new(),
         });
         let write = Write {

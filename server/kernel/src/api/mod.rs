@@ -19,6 +19,8 @@ pub mod lease;
 pub mod lock;
 pub mod range_write;
 pub mod reflection;
+pub mod request;
 pub mod rollback;
 pub mod serving;
+pub mod transaction;
 pub mod watch;

@@ -20,6 +20,7 @@ use super::{convert::unexpected, history};
 use crate::{
     access::{Caller, Permit},
     admission::{Actor, Change, Write, review::rehearse_all},
+    api::transaction::{delete, nothing_newer, step},
     context::{NodeContext, deadline::pause},
     keyring::envelopes::OPENS_SOON,
     status::Reason,
@@ -174,15 +175,10 @@ fn divide(plan: Plan) -> Vec<(KeyRange, Vec<v1::Operation>)> {
     for (key, put) in plan {
         let operation = match put {
             Some(put) => Operation::Put(put),
-            None => Operation::Delete(v1::DeleteOperation {
-                range: Some(KeyRange::single(&key).into()),
-                previous: false,
-            }),
+            None => delete(&key),
         };
         let size = operation.encoded_len();
-        let operation = v1::Operation {
-            operation: Some(operation),
-        };
+        let operation = step(operation);
         bytes += size;
         match parts.last_mut() {
             Some((span, then))
@@ -240,14 +236,5 @@ async fn write_one(
             "the keys kept changing, so nothing was written; retry with a longer timeout or a narrower range",
         )),
         _ => Err(unexpected()),
-    }
-}
-
-/// The condition that no key of the range was written after `revision`.
-fn nothing_newer(range: &KeyRange, revision: u64) -> v1::Compare {
-    v1::Compare {
-        range: Some(range.clone().into()),
-        relation: v1::compare::Relation::Less.into(),
-        target: Some(v1::compare::Target::Modified(revision + 1)),
     }
 }

@@ -155,7 +155,7 @@ fn is_current(context: &NodeContext, state: &State, then: &AtRevision) -> bool {
     let Ok(Some(now)) = envelopes::open_current(&context.keys, state, &then.key) else {
         return false;
     };
-    let Ok(Value::Sealed(payload)) = history::value_of(context.replica.store(), then) else {
+    let Ok(Value::Sealed(payload)) = history::value_at(context.replica.store(), &then.value) else {
         return false;
     };
     open(context, state, then, &payload)
@@ -189,7 +189,7 @@ fn again(
     then: &AtRevision,
     replaces_secrets: bool,
 ) -> Result<v1::PutOperation, Status> {
-    let plaintext = match history::value_of(context.replica.store(), then)? {
+    let plaintext = match history::value_at(context.replica.store(), &then.value)? {
         Value::Sealed(payload) => open(context, state, then, &payload)?,
         value if !replaces_secrets && is_secret(state, &then.key) => as_secret(state, &value),
         value => return Ok(plain_put(&then.key, value)),

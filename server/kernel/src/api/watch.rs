@@ -76,12 +76,8 @@ impl Watch for WatchService {
             ));
         };
         let watcher = Watcher::begin(self.context.clone(), caller, create, inbound).await?;
-        let responses = stream::unfold(Some(watcher), |watcher| async move {
-            let mut watcher = watcher?;
-            match watcher.next().await {
-                Ok(response) => Some((Ok(response), Some(watcher))),
-                Err(status) => Some((Err(status), None)),
-            }
+        let responses = stream::try_unfold(watcher, |mut watcher| async move {
+            Ok(Some((watcher.next().await?, watcher)))
         });
         Ok(Response::new(Box::pin(responses)))
     }

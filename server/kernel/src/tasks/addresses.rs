@@ -166,10 +166,7 @@ async fn update_member_list(context: &NodeContext, address: &str) {
         role: v1::Role::Unspecified.into(),
     });
     let deadline = Instant::now() + TIMEOUT;
-    match context
-        .propose_own(context.author(), String::new(), body, deadline)
-        .await
-    {
+    match context.propose_own(body, deadline).await {
         Ok(_) => tracing::info!(%address, "announced the node's new address"),
         Err(status) => {
             tracing::warn!(%status, %address, "could not announce the node's new address yet")

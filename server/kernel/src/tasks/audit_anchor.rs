@@ -76,7 +76,7 @@ async fn propose(context: &NodeContext, head: Head) -> bool {
         hash: Bytes::copy_from_slice(&head.hash),
     });
     let deadline = Instant::now() + INTERVAL;
-    let proposed = context.propose_own(context.author(), String::new(), body, deadline);
+    let proposed = context.propose_own(body, deadline);
     let proposed = context.closing.run_until_cancelled(proposed).await;
     if let Some(Err(status)) = &proposed {
         tracing::debug!(%status, "could not anchor the audit log yet");

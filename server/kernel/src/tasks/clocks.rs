@@ -66,10 +66,7 @@ async fn correct(context: &NodeContext, behind_since: &mut Option<Instant>) {
     if may_correct && (has_lasted || undoes_jump) {
         let body = Body::TimeCorrect(log::TimeCorrect { to_ms });
         let deadline = Instant::now() + INTERVAL;
-        match context
-            .propose_own(context.author(), String::new(), body, deadline)
-            .await
-        {
+        match context.propose_own(body, deadline).await {
             Ok(_) => tracing::warn!(by = rough(behind_ms), "cluster time was set back"),
             Err(status) => tracing::debug!(%status, "could not set cluster time back yet"),
         }

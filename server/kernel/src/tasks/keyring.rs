@@ -262,9 +262,7 @@ fn rewrap_version(
 
 async fn propose(context: &NodeContext, body: Body, on_error: &'static str) -> bool {
     let deadline = Instant::now() + PROPOSAL_TIMEOUT;
-    let proposed = context
-        .propose_own(context.author(), String::new(), body, deadline)
-        .await;
+    let proposed = context.propose_own(body, deadline).await;
     match proposed {
         Ok(_) => true,
         Err(status) => {

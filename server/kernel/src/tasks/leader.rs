@@ -121,10 +121,7 @@ impl LeaderTasks {
         tokio::spawn(async move {
             let body = Body::Tick(log::Tick {});
             let deadline = Instant::now() + PROPOSAL_TIMEOUT;
-            if let Err(status) = context
-                .propose_own(context.author(), String::new(), body, deadline)
-                .await
-            {
+            if let Err(status) = context.propose_own(body, deadline).await {
                 tracing::debug!(%status, "could not advance cluster time");
             }
         });
@@ -159,10 +156,7 @@ async fn expire(context: &NodeContext, term: u64, due: &[(LeaseId, Grant)]) {
             granted_at_ms: due.iter().map(|(_, grant)| grant.at.as_millis()).collect(),
         });
         let deadline = Instant::now() + PROPOSAL_TIMEOUT;
-        match context
-            .propose_own(context.author(), String::new(), body, deadline)
-            .await
-        {
+        match context.propose_own(body, deadline).await {
             Ok(_) => return context.renewals.settled(term, due),
             Err(status) => tracing::debug!(%status, "could not record the expiry of leases yet"),
         }

@@ -63,8 +63,7 @@ async fn probe_writes(context: &NodeContext) {
         } else if unapplied > failed {
             context.outage.writes.attempt();
             let (body, deadline) = (Body::Tick(Tick {}), Instant::now() + TIMEOUT);
-            let probe = context.propose_own(context.author(), String::new(), body, deadline);
-            if probe.await.is_ok() {
+            if context.propose_own(body, deadline).await.is_ok() {
                 context.outage.writes.succeeded();
                 failed = unapplied;
             }

@@ -116,9 +116,7 @@ pub(super) async fn create_token(
     }));
     // A repeated call creates another token, so the reply to the first would not match it.
     let author = token.author.clone();
-    context
-        .propose_own(author, String::new(), body, deadline)
-        .await?;
+    context.propose_for(author, body, deadline).await?;
     Ok(v1::TokenCreateResponse {
         header: context.header_now(),
         token: Some(token),
@@ -346,12 +344,7 @@ impl Attempt<'_> {
         let (context, entry) = (self.context, self.entry(identity, what));
         let entry = entry.allowed(format!("holds token {:016x} of {}", token.id, token.author));
         context.audit.record(entry.clone()).await?;
-        let proposed = context.propose_own(
-            identity.to_owned(),
-            String::new(),
-            body_of(change),
-            self.deadline,
-        );
+        let proposed = context.propose_for(identity.to_owned(), body_of(change), self.deadline);
         proposed
             .await
             .map(drop)

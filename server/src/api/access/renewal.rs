@@ -136,7 +136,7 @@ pub(super) async fn renew(
             ..log::Certify::default()
         }));
         context
-            .propose_own(identity.clone(), String::new(), body, deadline)
+            .propose_for(identity.clone(), body, deadline)
             .await?;
         let entry = Entry::by_caller(caller.who(), action::IDENTITY_RENEW)
             .target(format!("{identity}: certificate {:016x}", shown.id))

@@ -130,7 +130,7 @@ pub(super) async fn sign_out(
         id: certificate.shown.id,
     }));
     context
-        .propose_own(certificate.identity.clone(), String::new(), body, deadline)
+        .propose_for(certificate.identity.clone(), body, deadline)
         .await?;
     // A follower applies the entry after the leader has answered.
     context.barrier(deadline).await

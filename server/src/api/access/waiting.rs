@@ -64,10 +64,7 @@ pub(super) async fn refuse(
                 .target(format!("{identity}: key {key:016x}"))
                 .denied(format!("waits for its admission: {why}"));
             let body = body_of(Change::Wait(machine));
-            if let Err(status) = context
-                .propose_own(identity.clone(), String::new(), body, deadline)
-                .await
-            {
+            if let Err(status) = context.propose_for(identity.clone(), body, deadline).await {
                 return status;
             }
             context.audit.record_done(entry).await;
@@ -104,12 +101,7 @@ pub(super) async fn note_refusal(
         .address()
         .map(|it| it.ip().to_string())
         .unwrap_or_default();
-    let proposed = context.propose_own(
-        identity,
-        String::new(),
-        body_of(Change::Wait(machine)),
-        deadline,
-    );
+    let proposed = context.propose_for(identity, body_of(Change::Wait(machine)), deadline);
     if let Err(why) = proposed.await {
         tracing::debug!(why = why.message(), "a refused machine is not recorded");
     }

@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Instant};
 use holdfast_core::State;
 use holdfast_kernel::{
     admission::{self, Actor, Write},
+    api::{range_write::plain_put, transaction},
     context::{NodeContext, deadline::pause},
     keyring::envelopes::{self, OPENS_SOON},
     status::{Reason, invalid},
@@ -13,11 +14,7 @@ use holdfast_model::certificate::{CertificateName, CertificatePart};
 use holdfast_proto::{
     Key, KeyRange, Revision, Value,
     log::v1::reply,
-    v1::{
-        self,
-        compare::{Relation, Target},
-        operation::Operation as Kind,
-    },
+    v1::{self, compare::Target, operation::Operation as Kind},
 };
 use holdfast_seal::SecretBytes;
 use tonic::Status;
@@ -58,11 +55,7 @@ impl Change {
     /// An empty change that requires that no key of a range was written.
     pub(crate) fn within(state: &State, range: KeyRange) -> Self {
         Self {
-            unchanged: vec![v1::Compare {
-                range: Some(range.into()),
-                relation: Relation::Less.into(),
-                target: Some(Target::Modified(state.revision() + 1)),
-            }],
+            unchanged: vec![transaction::nothing_newer(&range, state.revision())],
             puts: Vec::new(),
             secrets: Vec::new(),
             deletions: Vec::new(),
@@ -74,11 +67,8 @@ impl Change {
 
     /// Also requires that this key has not changed.
     pub(crate) fn requires_same(&mut self, state: &State, key: &Key) {
-        self.unchanged.push(v1::Compare {
-            range: Some(KeyRange::single(key).into()),
-            relation: Relation::Equal.into(),
-            target: Some(Target::Modified(stored::revision(state, key))),
-        });
+        let modified = Target::Modified(stored::revision(state, key));
+        self.unchanged.push(transaction::has(key, modified));
     }
 
     /// Puts a value. A later one for the same key replaces it.
@@ -148,26 +138,13 @@ impl Change {
         let state = context.replica.store().view();
         let mut operations = Vec::new();
         for (key, value) in &self.puts {
-            operations.push(Kind::Put(v1::PutOperation {
-                key: key.to_bytes(),
-                value: Some(value.clone().into()),
-                replace_secret: true,
-                ..v1::PutOperation::default()
-            }));
+            operations.push(Kind::Put(plain_put(key, value.clone())));
         }
         for (key, secret) in &self.secrets {
             let put = envelopes::seal(&context.keys, &state, key, secret)?;
             operations.push(Kind::Put(put));
         }
-        for key in &self.deletions {
-            operations.push(Kind::Delete(v1::DeleteOperation {
-                range: Some(KeyRange::single(key).into()),
-                previous: false,
-            }));
-        }
-        let operations = operations.into_iter().map(|operation| v1::Operation {
-            operation: Some(operation),
-        });
-        Ok(operations.collect())
+        operations.extend(self.deletions.iter().map(transaction::delete));
+        Ok(operations.into_iter().map(transaction::step).collect())
     }
 }

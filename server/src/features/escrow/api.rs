@@ -6,7 +6,7 @@ use holdfast_core::{State, access::Capability};
 use holdfast_kernel::{
     access::Caller,
     admission::{Actor, Body, Write},
-    api::history::on_blocking_thread,
+    api::{history::on_blocking_thread, request::unpack},
     context::{NodeContext, deadline},
     status::invalid,
 };
@@ -32,8 +32,8 @@ impl Escrow for EscrowService {
         &self,
         request: Request<v1::EscrowFindRequest>,
     ) -> Result<Response<v1::EscrowFindResponse>, Status> {
-        let (deadline, caller) = (deadline::of(request.metadata()), Caller::of(&request));
-        let (context, request) = (self.0.clone(), request.into_inner());
+        let (request, caller, deadline) = unpack(request);
+        let context = self.0.clone();
         context.freshen(request.consistency, deadline).await?;
         let state = context.replica.store().view();
         let permit = caller.permit(&state);
@@ -97,8 +97,8 @@ impl Escrow for EscrowService {
         &self,
         request: Request<v1::EscrowCheckInRequest>,
     ) -> Result<Response<v1::EscrowCheckInResponse>, Status> {
-        let (deadline, caller) = (deadline::of(request.metadata()), Caller::of(&request));
-        let (context, request) = (&self.0, request.into_inner());
+        let (request, caller, deadline) = unpack(request);
+        let context = &self.0;
         escrow::check_request(&request).map_err(invalid)?;
         let name = caller.author().trim_start_matches("client/");
         let folder = format!("{}{}/", escrow::folder_of(name), request.name);
@@ -190,8 +190,7 @@ async fn shorten_history(context: &NodeContext, deadline: Instant) {
             bytes: limits::RETENTION_BYTES,
         }),
     });
-    let proposed = context.propose_own(context.author(), String::new(), body, deadline);
-    if let Err(why) = proposed.await {
+    if let Err(why) = context.propose_own(body, deadline).await {
         tracing::debug!(
             why = why.message(),
             "the records of escrow keep a long history"

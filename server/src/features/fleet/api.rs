@@ -14,8 +14,8 @@ use bytes::Bytes;
 use holdfast_core::{Report, ReportKey, State};
 use holdfast_kernel::{
     access::{Caller, Denied, Permit},
-    admission::{Body, Proposal},
-    api::history,
+    admission::Body,
+    api::{history, request::unpack},
     context::{NodeContext, deadline},
     status::invalid,
 };
@@ -55,8 +55,8 @@ impl Fleet for FleetService {
         &self,
         request: Request<v1::FleetReportRequest>,
     ) -> Result<Response<v1::FleetReportResponse>, Status> {
-        let (deadline, caller) = (deadline::of(request.metadata()), Caller::of(&request));
-        let reports = request.into_inner().reports;
+        let (request, caller, deadline) = unpack(request);
+        let reports = request.reports;
         if reports.len() > limits::FLEET_REQUEST_REPORTS {
             return Err(invalid(format!(
                 "a request may contain {} reports and this one has {}; split it",
@@ -98,8 +98,7 @@ impl Fleet for FleetService {
         &self,
         request: Request<v1::FleetListRequest>,
     ) -> Result<Response<v1::FleetListResponse>, Status> {
-        let (deadline, caller) = (deadline::of(request.metadata()), Caller::of(&request));
-        let request = request.into_inner();
+        let (request, caller, deadline) = unpack(request);
         self.context.freshen(request.consistency, deadline).await?;
         let range = KeyRange::prefix(request.prefix.clone());
         let check = |_: &State, permit: &Permit| permit.list(&range);
@@ -119,8 +118,7 @@ impl Fleet for FleetService {
         &self,
         request: Request<v1::FleetForgetRequest>,
     ) -> Result<Response<v1::FleetForgetResponse>, Status> {
-        let (deadline, caller) = (deadline::of(request.metadata()), Caller::of(&request));
-        let request = request.into_inner();
+        let (request, caller, deadline) = unpack(request);
         self.context.barrier(deadline).await?;
         if request.identity != **caller.author() {
             let range = KeyRange::prefix(request.prefix.clone());
@@ -132,13 +130,12 @@ impl Fleet for FleetService {
         let body = Body::FleetForget(log::FleetForget {
             reports: keys.iter().map(key_to_wire).collect(),
         });
-        let proposal = Proposal {
-            request: request.request,
-            author: caller.author().to_string(),
-            note: String::new(),
-            body,
-        };
-        let reply = self.context.propose(proposal, deadline).await?.into_wire();
+        let author = caller.author().to_string();
+        let reply = self
+            .context
+            .propose(request.request, author, body, deadline)
+            .await?
+            .into_wire();
         let forgotten = match reply.body {
             Some(reply::Body::Delete(result)) => result.deleted,
             _ => 0,

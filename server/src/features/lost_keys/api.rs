@@ -3,11 +3,10 @@
 use std::sync::Arc;
 
 use holdfast_kernel::{
-    access::Caller,
     admission::Actor,
-    api::{convert, history::on_blocking_thread},
+    api::{convert, history::on_blocking_thread, request::unpack},
     audit::{Entry, action},
-    context::{NodeContext, deadline},
+    context::NodeContext,
     status::invalid,
 };
 use holdfast_model::lost_key::KeyId;
@@ -25,8 +24,8 @@ impl LostKeys for LostKeysService {
         &self,
         request: Request<v1::OfferKeyRequest>,
     ) -> Result<Response<v1::OfferKeyResponse>, Status> {
-        let (deadline, caller) = (deadline::of(request.metadata()), Caller::of(&request));
-        let (context, request) = (&self.0, request.into_inner());
+        let (request, caller, deadline) = unpack(request);
+        let context = &self.0;
         let id = KeyId::of_record(&convert::key(request.record.clone())?)
             .ok_or_else(|| invalid("this names no version of a named key or a certificate"))?;
         let (place, has_secret) = (id.place(), request.secret.is_some());

@@ -12,7 +12,7 @@ use holdfast_proto::{
 use http::Extensions;
 use tonic::Status;
 
-use super::{ClusterService, listed, members};
+use super::{listed, members};
 use crate::{
     access::Caller,
     admission::Body,
@@ -26,12 +26,11 @@ use crate::{
 
 /// `Cluster.CreateToken`.
 pub(super) async fn create_token(
-    service: &ClusterService,
+    context: &NodeContext,
     request: v1::CreateTokenRequest,
     author: String,
     deadline: Instant,
 ) -> Result<v1::CreateTokenResponse, Status> {
-    let context = &service.context;
     if !request.name.is_empty() {
         parse_name(&request.name)?;
     }
@@ -80,9 +79,7 @@ pub(super) async fn create_token(
     });
     // Does not use the caller's request id: a repeated call creates another token, so the first response
     // would not match it.
-    context
-        .propose_own(author, String::new(), body, deadline)
-        .await?;
+    context.propose_for(author, body, deadline).await?;
     Ok(v1::CreateTokenResponse {
         header: context.header_now(),
         token: token.reveal().to_string(),
@@ -93,12 +90,11 @@ pub(super) async fn create_token(
 /// `Cluster.Join`. The caller has no certificate yet, so everything it sends is validated here or when
 /// the token is consumed.
 pub(super) async fn join(
-    service: &ClusterService,
+    context: &NodeContext,
     request: v1::JoinRequest,
     caller: &Extensions,
     deadline: Instant,
 ) -> Result<v1::JoinResponse, Status> {
-    let context = &service.context;
     let authority = certificates::held(context)?;
     let token: JoinToken =
         request
@@ -152,9 +148,8 @@ pub(super) async fn join(
             "the token is unknown, was used, or has expired; ask an operator for a new one",
         ));
     }
-    let reply = service
-        .propose(request.request, author, body, deadline)
-        .await?;
+    let reply = context.propose(request.request, author, body, deadline);
+    let reply = reply.await?.into_wire();
     let Some(reply::Body::Admitted(admitted)) = reply.body else {
         return Err(invalid(
             "this request id was already used for another kind of request",

@@ -122,9 +122,7 @@ pub(crate) async fn remove_lost(
         id: id.0,
         heard_at_ms: 0,
     });
-    context
-        .propose_own(context.author(), String::new(), body, deadline)
-        .await?;
+    context.propose_own(body, deadline).await?;
     context.barrier(deadline).await?;
     membership::wait_until(context, deadline, |now| !now.voters.contains(&id)).await
 }
@@ -180,8 +178,7 @@ async fn register(
         expires_at_ms: context.replica.now_ms() + valid_ms,
         name: String::new(),
     });
-    let registered = context.propose_own(context.author(), String::new(), body, deadline);
-    match registered.await {
+    match context.propose_own(body, deadline).await {
         // Another node was faster.
         Err(status) if Reason::TokenInvalid.is_of(&status) => Ok(()),
         registered => registered.map(drop),

@@ -16,7 +16,7 @@ use holdfast_core::{Member, State};
 use holdfast_proto::{NodeId, Timestamp, log::v1 as log, v1};
 use tonic::Status;
 
-use super::{ClusterService, is_witness, listed, rotation, status, transfer};
+use super::{is_witness, listed, rotation, status, transfer};
 use crate::{
     access::Caller,
     admission::Body,
@@ -31,12 +31,11 @@ use crate::{
 
 /// `Cluster.Remove`. For a removed member it completes the remaining steps.
 pub(super) async fn remove(
-    service: &ClusterService,
+    context: &NodeContext,
     request: v1::RemoveRequest,
     caller: &Caller,
     deadline: Instant,
 ) -> Result<v1::RemoveResponse, Status> {
-    let context = &service.context;
     let id = NodeId(request.id);
     let author = caller.author().to_string();
     if request.compromised && id == context.id {
@@ -58,7 +57,7 @@ pub(super) async fn remove(
             id: id.0,
             heard_at_ms: heard_at_ms(context, id, deadline).await,
         });
-        service
+        context
             .propose(request.request, author, body, deadline)
             .await?;
         tracing::info!(member = %id, "a member was removed");

@@ -12,10 +12,10 @@ use holdfast_core::{Authority, Role, RotationCause, State, access::EMBEDDED};
 use holdfast_proto::{NodeId, Timestamp, log::v1 as log, v1};
 use tonic::Status;
 
-use super::{ClusterService, statuses};
+use super::statuses;
 use crate::{
     access::Caller,
-    admission::{Body, Proposal},
+    admission::Body,
     context::NodeContext,
     gate::ca_rotation,
     identity::{Identity, PublicKey, authority::to_pem, tls::CertificateStatus},
@@ -57,7 +57,7 @@ pub(super) async fn start(
         public_key: caller.verified().public_key.clone(),
     });
     context
-        .propose_own(caller.author().to_string(), String::new(), body, deadline)
+        .propose_for(caller.author().to_string(), body, deadline)
         .await?;
     tracing::info!(?member, "starting a rotation of the cluster CA");
     // A follower applies the entry after the leader has answered.
@@ -271,12 +271,11 @@ fn certify(
 
 /// `Cluster.RetireAuthority`: retires the CAs before this generation.
 pub(super) async fn retire(
-    service: &ClusterService,
+    context: &NodeContext,
     request: v1::RetireAuthorityRequest,
     caller: &Caller,
     deadline: Instant,
 ) -> Result<v1::RetireAuthorityResponse, Status> {
-    let context = &service.context;
     context.barrier(deadline).await?;
     let generation = request.generation.saturating_sub(1);
     let find = |generation: u64| context.read(|state| find(state, generation));
@@ -299,13 +298,11 @@ pub(super) async fn retire(
     if request.intent() == v1::Intent::Ordinary && !is_retired {
         check_no_client_is_cut_off(context, &next, caller).await?;
     }
-    let proposal = Proposal {
-        request: request.request,
-        author: caller.author().to_string(),
-        note: String::new(),
-        body: Body::AuthorityRetire(log::AuthorityRetire { generation }),
-    };
-    context.propose(proposal, deadline).await?;
+    let body = Body::AuthorityRetire(log::AuthorityRetire { generation });
+    let author = caller.author().to_string();
+    context
+        .propose(request.request, author, body, deadline)
+        .await?;
     // A follower applies the entry after the leader has answered.
     context.barrier(deadline).await?;
     context.trust.follow(&context.replica.store().view());

@@ -15,6 +15,7 @@ use tonic::Status;
 
 use crate::{
     admission::{Actor, Change, Write},
+    api::transaction::{delete, has, step},
     context::{NodeContext, deadline},
     status::{Reason, invalid},
 };
@@ -151,12 +152,7 @@ impl Contender {
         });
         let transaction = v1::Transaction {
             compare: Vec::new(),
-            then: [put, read]
-                .into_iter()
-                .map(|operation| v1::Operation {
-                    operation: Some(operation),
-                })
-                .collect(),
+            then: vec![step(put), step(read)],
             otherwise: Vec::new(),
         };
         let write = Write::new(
@@ -197,14 +193,8 @@ async fn take_away(
     deadline: Instant,
 ) -> Result<(), Status> {
     let change = Change::Transact(v1::Transaction {
-        compare: vec![v1::Compare {
-            range: Some(KeyRange::single(key).into()),
-            relation: compare::Relation::Equal.into(),
-            target: Some(compare::Target::Modified(place.modified)),
-        }],
-        then: vec![v1::Operation {
-            operation: Some(Kind::Delete(delete(key))),
-        }],
+        compare: vec![has(key, compare::Target::Modified(place.modified))],
+        then: vec![step(delete(key))],
         otherwise: Vec::new(),
     });
     context
@@ -236,23 +226,6 @@ pub(crate) fn key(name: &Key, lease: LeaseId) -> Result<Key, Status> {
     lock::contender_key(name, lease).map_err(|_| {
         invalid("the name of the lock is too long; with '/' and 16 characters it must fit a key")
     })
-}
-
-/// The deletion of a key.
-pub(crate) fn delete(key: &Key) -> v1::DeleteOperation {
-    v1::DeleteOperation {
-        range: Some(KeyRange::single(key).into()),
-        previous: false,
-    }
-}
-
-/// The condition that `key` is the contender with `token`.
-pub(crate) fn is_created_at(key: &Key, token: u64) -> v1::Compare {
-    v1::Compare {
-        range: Some(KeyRange::single(key).into()),
-        relation: compare::Relation::Equal.into(),
-        target: Some(compare::Target::Created(token)),
-    }
 }
 
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(5);

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use holdfast_core::{Change, OlderEvent, ReadError, State, ValueLocation};
+use holdfast_core::{Change, OlderEvent, ReadError, State};
 use holdfast_disk::Store;
 use holdfast_proto::{
     KeyRange,
@@ -145,14 +145,14 @@ pub(super) fn older(
 
 fn older_event(store: &Store, event: &OlderEvent, previous: bool) -> Result<v1::Event, Status> {
     let value = match &event.value {
-        Some(located) => Some(resolve(store, located)?),
+        Some(located) => Some(history::value_at(store, located)?),
         None => None,
     };
     let before = match &event.before {
         Some((meta, located)) if previous => Some(convert::version(
             &event.key,
             meta,
-            Some(resolve(store, located)?),
+            Some(history::value_at(store, located)?),
         )),
         _ => None,
     };
@@ -166,13 +166,6 @@ fn older_event(store: &Store, event: &OlderEvent, previous: bool) -> Result<v1::
         entry: Some(convert::version(&event.key, &event.now, value)),
         previous: before,
     })
-}
-
-fn resolve(store: &Store, located: &ValueLocation) -> Result<holdfast_proto::Value, Status> {
-    match located {
-        ValueLocation::Memory(entry) => Ok(entry.value.clone()),
-        ValueLocation::Disk(id) => history::value(store, id),
-    }
 }
 
 fn size(event: &v1::Event) -> usize {

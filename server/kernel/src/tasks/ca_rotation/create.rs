@@ -82,8 +82,7 @@ impl Rotation {
     pub(super) async fn propose(&self, body: Body) -> Result<(), CertificateError> {
         let deadline = Instant::now() + PROPOSAL_TIMEOUT;
         let context = &self.context;
-        let proposed = context.propose_own(context.author(), String::new(), body, deadline);
-        proposed.await?;
+        context.propose_own(body, deadline).await?;
         Ok(())
     }
 }

@@ -8,7 +8,7 @@ use holdfast_seal::{PublicKey, SetId};
 use tonic::Status;
 
 use crate::{
-    admission::{Body, Proposal},
+    admission::Body,
     context::{NodeContext, deadline::pause},
     keyring::epochs::new_epoch,
     status::{Reason, invalid},
@@ -81,13 +81,8 @@ async fn begin(
 ) -> Result<u64, Status> {
     loop {
         let state = context.replica.store().view();
-        let proposal = match make(context, &state) {
-            Ok(body) => Proposal {
-                request: request.clone(),
-                author: author.clone(),
-                note: String::new(),
-                body,
-            },
+        let body = match make(context, &state) {
+            Ok(body) => body,
             // This node opens a new epoch shortly after it started.
             Err(status) if Reason::KeyringClosed.is_of(&status) => {
                 pause(deadline, status).await?;
@@ -95,7 +90,8 @@ async fn begin(
             }
             Err(status) => return Err(status),
         };
-        match context.propose(proposal, deadline).await {
+        let proposed = context.propose(request.clone(), author.clone(), body, deadline);
+        match proposed.await {
             Ok(_) => {
                 // A follower applies the entry after the leader has answered.
                 context.barrier(deadline).await?;

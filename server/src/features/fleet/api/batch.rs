@@ -174,9 +174,7 @@ async fn propose(context: Arc<NodeContext>, mut batch: Vec<PendingReport>) {
         reports: reports.collect(),
     });
     let until = Instant::now() + PROPOSAL_TIMEOUT;
-    let applied = context
-        .propose_own(context.author(), String::new(), body, until)
-        .await;
+    let applied = context.propose_own(body, until).await;
     let refused = match &applied {
         Ok(reply) => match &reply.body {
             ReplyBody::FleetTaken { refused } => refused.as_slice(),
