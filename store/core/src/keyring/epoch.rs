@@ -32,6 +32,23 @@ pub struct EpochBegin {
     pub reason: Arc<str>,
 }
 
+impl EpochBegin {
+    /// The epoch that `author` began at this time.
+    pub(super) fn into_info(self, at: Timestamp, author: Arc<str>) -> EpochInfo {
+        EpochInfo {
+            epoch: self.epoch,
+            check: self.check,
+            wraps: self.wraps.into_iter().collect(),
+            recovery_wrap: self.recovery_wrap,
+            recovery_set: self.recovery_set,
+            sealed_previous: self.sealed_previous,
+            reason: self.reason,
+            at,
+            author,
+        }
+    }
+}
+
 /// An epoch key, wrapped for one member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberWrap {
@@ -140,17 +157,7 @@ impl Keyring {
             before.recovery_wrap = Bytes::new();
             self.insert_epoch(before);
         }
-        self.insert_epoch(EpochInfo {
-            epoch: begin.epoch,
-            check: begin.check,
-            wraps: begin.wraps.into_iter().collect(),
-            recovery_wrap: begin.recovery_wrap,
-            recovery_set: begin.recovery_set,
-            sealed_previous: begin.sealed_previous,
-            reason: begin.reason,
-            at,
-            author,
-        });
+        self.insert_epoch(begin.into_info(at, author));
     }
 
     /// Stores a wrap that [`State::check_epoch_wrap`] accepted.

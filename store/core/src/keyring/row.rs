@@ -80,17 +80,7 @@ impl Keyring {
             what: "it is empty",
         })?;
         let begin = parse_epoch(begin, false)?;
-        self.insert_epoch(EpochInfo {
-            epoch: begin.epoch,
-            check: begin.check,
-            wraps: begin.wraps.into_iter().collect(),
-            recovery_wrap: begin.recovery_wrap,
-            recovery_set: begin.recovery_set,
-            sealed_previous: begin.sealed_previous,
-            reason: begin.reason,
-            at,
-            author,
-        });
+        self.insert_epoch(begin.into_info(at, author));
         Ok(())
     }
 
