@@ -202,16 +202,6 @@ impl RecoveryKey {
         Ok(Self(KeyPair::from_seed(seed)))
     }
 
-    /// The whole key as share 1 of 1.
-    pub(crate) fn into_share(self) -> Share {
-        let split = Split {
-            shares: 1,
-            threshold: 1,
-        };
-        let seed = SymmetricKey::from_slice(self.0.seed().expose()).expect("a seed is a key");
-        Share::new(self.set(), 1, split, seed)
-    }
-
     /// Combines shares, and verifies the key.
     pub fn combine(shares: impl IntoIterator<Item = Share>) -> Result<Self, RecoveryError> {
         let mut collector = ShareCollector::default();

@@ -14,7 +14,7 @@ use zeroize::{Zeroize, Zeroizing};
 
 use crate::base32::{self, GROUP, GROUP_DATA};
 use crate::bind::derived;
-use crate::recovery::{RecoveryKey, SetId, Split};
+use crate::recovery::{SetId, Split};
 use crate::secret::{SecretBytes, SymmetricKey};
 
 /// Groups in the text of a share, after `HFS1`.
@@ -141,14 +141,6 @@ impl Share {
         Self::from_content(&content)
     }
 
-    /// Like [`Share::parse`], and takes a [recovery secret](RecoveryKey::of_secret) for the only share of its key.
-    pub fn parse_or_derive(text: &str) -> Result<Self, ShareTextError> {
-        match RecoveryKey::of_secret(text) {
-            Ok(key) => Ok(key.into_share()),
-            Err(_) => Self::parse(text),
-        }
-    }
-
     fn from_content(bytes: &[u8]) -> Result<Self, ShareTextError> {
         let (content, expected) = bytes
             .split_last_chunk::<CHECKSUM_LENGTH>()
@@ -194,8 +186,8 @@ impl fmt::Debug for Share {
 /// Begins the line above each printed share. The share itself is broken into lines after a dash.
 pub const PRINTED_HEADING: &str = "Holdfast recovery share ";
 
-/// Divides a file into the texts for [`RecoveryKey::of_texts`]. It has one share in any layout, one share per line, printed
-/// shares, or a recovery secret. Lines that begin with `#` are comments.
+/// Divides a file into the texts for [`crate::RecoveryKey::of_texts`]. It has one share in any layout, one share per line,
+/// printed shares, or a recovery secret. Lines that begin with `#` are comments.
 pub fn entries(file: &[u8]) -> Vec<&str> {
     // The parser rejects the empty text.
     let as_text = |entry| str::from_utf8(entry).unwrap_or_default();
