@@ -131,8 +131,7 @@ impl Candidate {
         is_ending: bool,
     ) -> Vec<Effect> {
         let mut effects = Vec::new();
-        let is_holder = matches!(self.role, Role::Holder(_));
-        self.report.obstacle = readiness::obstacle(clock, &self.facts, needs, is_holder);
+        self.report.obstacle = readiness::obstacle(clock, &self.facts, needs, self.tenure());
         if let Role::Standby(standby) = &mut self.role
             && let Some(claim) = standby.advance(
                 clock,

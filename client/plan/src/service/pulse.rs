@@ -16,8 +16,10 @@ pub(super) struct Pulse {
     last: Option<Observation>,
     /// Whether the check before it has found the same ports.
     are_ports_steady: bool,
-    /// Whether a check fails if no port serves the addresses.
-    pub(super) needs_port: bool,
+    /// Whether a trial runs for a service that has served its addresses.
+    pub(super) is_port_on_trial: bool,
+    /// Whether no port served them at the last comparison. That is not the fault of a later trial.
+    pub(super) has_lost_ports: bool,
     /// The failed checks since the last one that passed.
     failures: u32,
     has_passed: bool,
@@ -37,7 +39,8 @@ impl Pulse {
         *self = Self {
             number: self.number + 1,
             ended_at: Some(Time::default()),
-            needs_port: self.needs_port,
+            is_port_on_trial: self.is_port_on_trial,
+            has_lost_ports: self.has_lost_ports,
             ..Self::default()
         };
     }
@@ -62,8 +65,9 @@ impl Pulse {
         }
         self.ended_at = Some(now);
         let earlier_ports = self.ports().cloned();
+        let needs_port = self.is_port_on_trial && !self.has_lost_ports;
         self.last = Some(match observation {
-            Observation::Healthy(Some(ports)) if ports.is_empty() && self.needs_port => {
+            Observation::Healthy(Some(ports)) if ports.is_empty() && needs_port => {
                 Observation::Unhealthy("no port serves its address any more".to_owned())
             }
             observation => observation,
@@ -126,11 +130,15 @@ impl Pulse {
     }
 
     /// The ports to record in place of `known`. Those that come and go, as with FTP, would cause a write at each check.
-    pub(super) fn new_ports(&self, known: &BTreeSet<Port>) -> Option<BTreeSet<Port>> {
+    pub(super) fn compare_ports(&mut self, known: &BTreeSet<Port>) -> Option<BTreeSet<Port>> {
         let is_settled = self.is_confirmed() && (self.are_ports_steady || known.is_empty());
-        self.ports()
+        let mut new = self
+            .ports()
             .filter(|it| is_settled && *it != known)
-            .cloned()
+            .cloned();
+        // The record keeps the last ports, so that the next holder misses them, too.
+        self.has_lost_ports = new.take_if(|it| it.is_empty()).is_some();
+        new
     }
 
     /// Why a service that was healthy has failed.

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use super::{Facts, Needs, needs::shared};
+use super::{Facts, Needs, Tenure, needs::shared};
 use crate::{
     set::{FileState, Fitness, Set},
     time::Clock,
@@ -34,8 +34,9 @@ pub(super) fn obstacle(
     clock: &Clock,
     facts: &Facts,
     needs: &Needs<'_>,
-    is_holder: bool,
+    tenure: Option<&Tenure>,
 ) -> Option<Obstacle> {
+    let is_holder = tenure.is_some();
     if facts.is_shutting_down {
         return Some(Obstacle::hard("its agent is stopping".to_owned()));
     }
@@ -46,6 +47,12 @@ pub(super) fn obstacle(
     };
     if let Some(why) = facts.setup_problem.clone().or_else(of_files) {
         return Some(Obstacle::hard(why));
+    }
+    if tenure.is_some_and(Tenure::has_lost_ports) {
+        return Some(Obstacle {
+            why: "no port serves its address any more, so clients get no answer".to_owned(),
+            can_stand_in: true,
+        });
     }
     if is_holder || !is_spare(facts) {
         return None;

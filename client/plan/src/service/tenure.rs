@@ -1,8 +1,8 @@
 //! The time for which this node holds a service: runs it, restarts it, and decides when it leaves.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::time::Duration;
 
-use holdfast_model::service::{Event as Change, Port, Release, Service, Step};
+use holdfast_model::service::{Event as Change, Release, Service, Step};
 
 use super::{
     Effect, Event, Facts, Needs, Process, Rules, Stop,
@@ -102,7 +102,11 @@ impl Tenure {
     pub(super) fn expect_ports(&mut self, facts: &Facts, needs: &Needs<'_>) {
         let view = facts.view.as_ref();
         let has_listened = view.is_some_and(|view| !view.service.state.ports.is_empty());
-        self.pulse.needs_port = has_listened && needs.iter().any(Set::is_on_trial);
+        self.pulse.is_port_on_trial = has_listened && needs.iter().any(Set::is_on_trial);
+    }
+
+    pub(super) fn has_lost_ports(&self) -> bool {
+        self.pulse.has_lost_ports && matches!(self.phase, Phase::Running(_))
     }
 
     pub(super) fn advance(
@@ -309,11 +313,10 @@ impl Tenure {
             return Some(Phase::Running(None));
         }
         let service = self.unanswered(facts)?;
-        let ports = self.pulse.new_ports(&service.state.ports);
-        // A service may open its ports long after it has become healthy.
-        let is_evidence = |ports: &BTreeSet<Port>| !ports.is_empty() || stable_at.is_none();
-        let ports = ports.filter(|it| is_evidence(it) && !needs.iter().any(Set::is_testing));
+        let is_testing = needs.iter().any(Set::is_testing);
+        let ports = (!is_testing).then(|| self.pulse.compare_ports(&service.state.ports));
         let news = ports
+            .flatten()
             .map(Step::Listens)
             .or_else(|| needs.news(service))
             .map(|step| Change::Holder(self.token, step));

@@ -235,11 +235,18 @@ fn a_trial_fails_if_no_port_serves_the_address_any_more() {
     let manifest = story.draft(Flaw::Loopback);
     crate::actions::begin_trial(&mut story.world, manifest);
     assert_eq!(story.wait(200.0).disks(), [2; 3]);
-    // Without a trial, that is what the operator wants.
-    assert_eq!(story.push(Flaw::Loopback).wait(60.0).disks(), [5; 3]);
-    let has_ports = |it: &Story| !it.world.cluster.services[0].state.ports.is_empty();
-    assert!(has_ports(&story), "it may yet open its port");
-    assert!(!has_ports(story.wait(600.0)));
+}
+
+#[test]
+fn a_holder_reports_that_no_port_serves_the_address_and_blames_no_later_trial() {
+    let mut story = Story::begin(failover());
+    let problem = |it: &Story| it.world.cluster.services[0].obstacle("n1").is_some();
+    assert_eq!(story.push(Flaw::Loopback).wait(700.0).disks(), [4; 3]);
+    assert!(problem(&story));
+    let manifest = story.draft(Flaw::Loopback);
+    crate::actions::begin_trial(&mut story.world, manifest);
+    assert_eq!(story.wait(200.0).disks(), [5; 3]);
+    assert!(!problem(story.push(Flaw::None).wait(60.0)));
 }
 
 #[test]

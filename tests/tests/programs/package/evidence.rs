@@ -67,6 +67,12 @@ const A_PUSH_THAT_CLOSES_THE_ADDRESS_IS_REVERTED: &str = r"
     echo ADDRESS=127.0.0.1 >/etc/web/settings
     fails kvctl app push web 2>&1 | grep 'no port serves'
     eventually curl -sfm 2 http://192.0.2.50:8080/settings
+
+    echo ADDRESS=127.0.0.1 >/etc/web/settings
+    kvctl app push web --now
+    eventually sh -c 'kvctl app status web | grep clients.get.no.answer'
+    echo ADDRESS=0.0.0.0 >/etc/web/settings
+    kvctl app push web
 ";
 
 const THE_UNIT_OF_A_RUNNING_APP_IS_REFUSED: &str = r"
