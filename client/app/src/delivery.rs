@@ -43,6 +43,7 @@ pub(crate) async fn until_delivered(
     let is_late = |node: &Node| node.is_behind || (node.rejected.is_some() && !rejects(&node));
     // Whoever may publish need not be allowed to see the nodes.
     let mut nodes = app.nodes().await.unwrap_or_default();
+    let mut notice = Some("the files are stored; waiting for the nodes to load them");
     loop {
         if nodes.iter().any(|it| !is_late(it) && !it.is_silent()) {
             deadline = deadline.min(Instant::now() + DELIVERY_TIME);
@@ -52,7 +53,7 @@ pub(crate) async fn until_delivered(
         if !awaits_report && !awaits_service {
             break;
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        pause(began, &mut notice, tell).await;
         nodes = app.nodes().await.unwrap_or_default();
     }
     for node in nodes.iter().filter(|it| !it.works()) {
@@ -85,9 +86,10 @@ pub(crate) async fn until_delivered(
 }
 
 /// After a revert: waits until the service works again on the nodes that have tried the files. Returns whether it does.
-pub(crate) async fn until_recovered(app: &App, instances: &[String]) -> bool {
-    let deadline = Instant::now() + LOADING_TIME;
-    while Instant::now() < deadline {
+pub(crate) async fn until_recovered(app: &App, instances: &[String], tell: Listener<'_>) -> bool {
+    let began = Instant::now();
+    let mut notice = Some("the change was reverted; waiting for the service to work again");
+    while began.elapsed() < LOADING_TIME {
         let nodes = app.nodes().await.unwrap_or_default();
         let mut tried = nodes.iter().filter(|it| instances.contains(&it.instance));
         let service = app.service().await.ok().flatten();
@@ -97,9 +99,17 @@ pub(crate) async fn until_recovered(app: &App, instances: &[String]) -> bool {
         {
             return true;
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        pause(began, &mut notice, tell).await;
     }
     false
+}
+
+/// Waits for the next look. A long wait is explained once, because the person may interrupt it.
+async fn pause(began: Instant, notice: &mut Option<&str>, tell: Listener<'_>) {
+    if let Some(text) = notice.take_if(|_| began.elapsed() > NOTICE_TIME) {
+        tell(Progress::Info(text.to_owned()));
+    }
+    tokio::time::sleep(POLL_INTERVAL).await;
 }
 
 /// The least that is known on a node where the service works. `None` if there is no such node, or its agent does not say.
@@ -114,4 +124,5 @@ const SETTLE_TIME: Duration = Duration::from_secs(30);
 const DELIVERY_TIME: Duration = Duration::from_secs(5);
 /// For a start that uses up its time, and another with earlier files.
 const LOADING_TIME: Duration = Duration::from_secs(150);
+const NOTICE_TIME: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -45,7 +45,7 @@ pub(crate) async fn run(
     }
     let ended = SystemTime::now();
     drop(app.collect(&[manifest]).await);
-    if !delivery::until_recovered(app, &trial.instances).await {
+    if !delivery::until_recovered(app, &trial.instances, tell).await {
         tell(Progress::Warning(format!(
             "the service does not work yet; see `kvctl app status {}`",
             app.name()
