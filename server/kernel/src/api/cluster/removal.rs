@@ -63,7 +63,9 @@ pub(super) async fn remove(
         tracing::info!(member = %id, "a member was removed");
     }
     // A removed node does not learn that the cluster continues without it.
-    if id != context.id {
+    if id == context.id {
+        until_own_removal(context, deadline).await?;
+    } else {
         membership::wait_until(context, deadline, |now| {
             !now.voters.contains(&id) && !now.learners.contains(&id)
         })
@@ -116,6 +118,19 @@ async fn replace_ca(
     }
     let generation = find().ok_or_else(rotation::unknown)?;
     rotation::distribute(context, generation, caller, deadline).await
+}
+
+/// The leader's answer may arrive before the removal itself, and a report from an earlier state could lack secrets.
+async fn until_own_removal(context: &NodeContext, deadline: Instant) -> Result<(), Status> {
+    while context.own_role().is_some() {
+        if Instant::now() >= deadline {
+            return Err(Reason::Deadline.status(
+                "the member is removed, but has not applied that itself; repeat the request on another node for the report",
+            ));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
 }
 
 /// Waits until the keyring, if there is one, has an epoch that the member never had.
