@@ -109,7 +109,7 @@ fn redundancy(facts: &Facts<'_>, service: &Service) -> Option<Concern> {
         return Some(at_risk(what).next(remedy(facts, service)));
     }
     let why = service.obstacle(node)?;
-    let what = format!("runs on {node}, but might not start there again: {why}");
+    let what = format!("runs on {node}, but has a problem there: {why}");
     Some(at_risk(what).next(advice::status(facts)))
 }
 

@@ -50,14 +50,9 @@ impl Push {
         };
         let is_searching = |it: &Node| it.node == attachment.node && it.is_searching;
         // Whoever may publish need not be allowed to see the nodes.
-        if self.force
-            && app
-                .nodes()
-                .await
-                .unwrap_or_default()
-                .iter()
-                .any(is_searching)
-        {
+        let nodes = app.nodes().await.unwrap_or_default();
+        let is_searching = nodes.iter().any(is_searching);
+        if self.force && is_searching {
             return Err(CommandError::failed(format!(
                 "this node tries earlier files, so --force could undo good changes; nothing was published. Leave it out, or correct \
                  the stored files with `kvctl app edit {name} FILE`"
@@ -91,6 +86,12 @@ impl Push {
         }
         let changes = base.changes_to(&local.manifest);
         let mut merged = stored.manifest.merge(&base, &changes, None);
+        if !merged.conflicts.is_empty() && is_searching {
+            return Err(CommandError::failed(format!(
+                "this node tries earlier files, and you have changed those; nothing was published. Correct the stored files with \
+                 `kvctl app edit {name} FILE`"
+            )));
+        }
         if !merged.conflicts.is_empty() {
             return Err(CommandError::failed(format!(
                 "someone else has changed {} meanwhile; nothing was published. `kvctl app diff {name}` shows the differences, and \
