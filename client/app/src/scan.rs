@@ -7,7 +7,7 @@ use holdfast_os::{Access, Directory, Owner, windows_names::folded};
 use zeroize::Zeroizing;
 
 use crate::{
-    AppError, Entry, Kind, Manifest, Owners, Scope,
+    AppError, Changes, Entry, Kind, Manifest, Owners, Scope,
     manifest::check_limits,
     scope::is_plain,
     windows_path::{self, is_windows, shown},
@@ -20,7 +20,7 @@ pub struct Scan {
     pub manifest: Manifest,
     /// Of the files that differ from the known ones.
     pub contents: Contents,
-    /// The paths that an app cannot contain, with what they are. If such a path is known, it counts as unchanged.
+    /// The paths that an app cannot contain, with what they are. If such a path is known, the manifest has its known entry.
     pub refused: BTreeMap<String, &'static str>,
     /// The files that also have other names, which may be outside the app.
     pub hard_links: BTreeSet<String>,
@@ -75,6 +75,23 @@ fn is_leftover(path: &str) -> bool {
 }
 
 impl Scan {
+    /// The known files that are now too large to store. The manifest has their known entries, so that nobody publishes them.
+    pub fn overgrown(&self) -> impl Iterator<Item = &String> {
+        let large = self.refused.iter().filter(|(_, what)| **what == TOO_LARGE);
+        large
+            .map(|(path, _)| path)
+            .filter(|path| self.manifest.entries.contains_key(*path))
+    }
+
+    /// What makes the disk equal to `wanted`. That replaces the overgrown files, too.
+    pub fn changes_to(&self, wanted: &Manifest) -> Changes {
+        let mut changes = self.manifest.changes_to(wanted);
+        for path in self.overgrown() {
+            changes.insert(path.clone(), wanted.entries.get(path).cloned());
+        }
+        changes
+    }
+
     /// Names the refused paths.
     pub fn refusal(&self) -> Option<String> {
         let named = self.refused.iter().take(MAX_NAMED);
@@ -283,7 +300,7 @@ fn refusal(name: &str, found: holdfast_os::Entry) -> Option<&'static str> {
         "sqlite" | "sqlite3" | "db-wal" | "db-shm" | "sqlite-wal" | "sqlite-shm" | "rdb"
         | "aof" | "tdb" | "ldb" | "mdb" | "mdf" | "ldf" | "ibd" => Some(DATABASE),
         "gz" | "1" if name.contains(".log.") => Some("a log"),
-        _ if found.size > limits::VALUE_BYTES as u64 => Some("larger than 1 MiB"),
+        _ if found.size > limits::VALUE_BYTES as u64 => Some(TOO_LARGE),
         _ => None,
     }
 }
@@ -291,6 +308,7 @@ fn refusal(name: &str, found: holdfast_os::Entry) -> Option<&'static str> {
 /// The owner of all entries on Windows.
 const ADMINISTRATORS: &str = "S-1-5-32-544";
 const DATABASE: &str = "a database";
+const TOO_LARGE: &str = "larger than 1 MiB";
 const SQLITE: &[u8] = b"SQLite format 3\0";
 const LEFTOVERS: [&str; 14] = [
     "dpkg-dist",

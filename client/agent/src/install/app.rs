@@ -156,9 +156,9 @@ impl AppFiles {
         copies: &Copies,
     ) -> Result<Written, AppError> {
         let base = installed.and_then(|it| it.manifest.as_ref());
-        let present = scan(scope, base.unwrap_or(&self.manifest))?.manifest;
-        let mut local =
-            installed.map_or_else(Changes::new, |it| local_changes(scope, it, &present));
+        let found = scan(scope, base.unwrap_or(&self.manifest))?;
+        let present = &found.manifest;
+        let mut local = installed.map_or_else(Changes::new, |it| local_changes(scope, it, present));
         let target = match base {
             Some(base) => {
                 let mut merged = self.manifest.merge(base, &local, saver).manifest;
@@ -175,13 +175,16 @@ impl AppFiles {
                             .or_insert_with(|| entry.clone());
                     }
                 }
-                merged.restore_folders(&[&present]);
+                merged.restore_folders(&[present]);
                 merged
             }
             None => self.manifest.clone(),
         };
         let target = target.within(scope);
-        let changes = present.changes_to(&target);
+        let changes = match base {
+            Some(_) => present.changes_to(&target),
+            None => found.changes_to(&target),
+        };
         let interrupted = installed.iter().flat_map(|it| &it.interrupted);
         let stored: Vec<_> = interrupted.chain(base).chain([&self.manifest]).collect();
         install(
@@ -210,7 +213,9 @@ impl AppFiles {
                 )
             },
         )?;
-        let edits = self.manifest.changes_to(&target).into_keys().collect();
+        let mut edits = BTreeSet::from_iter(self.manifest.changes_to(&target).into_keys());
+        let overgrown = found.overgrown().filter(|it| !changes.contains_key(*it));
+        edits.extend(overgrown.cloned());
         let own = base.map_or_else(Changes::new, |base| at_later_paths(scope, base, &local));
         local.retain(|path, _| changes.contains_key(path));
         Ok(Written {
@@ -229,14 +234,21 @@ impl AppFiles {
         copies: &Copies,
         is_conflict: impl Fn(&str, &Kind) -> bool,
     ) -> Result<Changes, AppError> {
-        let present = scan(scope, &self.manifest)?.manifest;
-        let (mut changes, mut edits) = (
-            present.changes_to(&self.manifest),
-            self.manifest.changes_to(&present),
-        );
+        let found = scan(scope, &self.manifest)?;
+        let mut changes = found.changes_to(&self.manifest);
+        let mut edits = self.manifest.changes_to(&found.manifest);
         changes.retain(|path, _| paths.contains(path));
         edits.retain(|path, _| paths.contains(path));
         let keep = |path: &str, kind: &Kind, access, content: &[u8]| {
+            // The scan has not read an overgrown file.
+            if let Some(known) = found.manifest.entries.get(path) {
+                let kind = kind.clone();
+                let edit = Entry {
+                    kind,
+                    ..known.clone()
+                };
+                edits.entry(path.to_owned()).or_insert(Some(edit));
+            }
             let original = Original::new(scope.on_disk(path), access);
             copies.keep_entry(original, kind, content, is_conflict(path, kind))
         };

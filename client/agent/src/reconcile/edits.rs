@@ -88,7 +88,10 @@ impl LocalFiles {
         let scope = Arc::clone(&self.scope);
         let scanning = blocking(move || {
             let scan = scan(&scope, &base)?;
-            let changes = app::local_changes(&scope, &installed, &scan.manifest);
+            let mut changes = app::local_changes(&scope, &installed, &scan.manifest);
+            for path in scan.overgrown() {
+                changes.insert(path.clone(), scan.manifest.entries.get(path).cloned());
+            }
             Ok::<_, AppError>(Found {
                 base,
                 scan,
@@ -184,6 +187,9 @@ impl LocalFiles {
         let mut folders = Path::new(path).ancestors().filter_map(Path::to_str);
         match (kind(base), kind(present)) {
             _ if is_open => Some(format!("a program is still writing {}", shown(path))),
+            _ if found.scan.refused.contains_key(path) => {
+                Some(format!("{} is too large", shown(path)))
+            }
             _ if found.scan.hard_links.contains(path) => {
                 Some(format!("{} is a hard link", shown(path)))
             }

@@ -1,6 +1,6 @@
 //! What the six rules do to real files and processes. The planner's simulation tests when they apply.
 
-use std::{fs, path::Path};
+use std::{collections::BTreeSet, fs, path::Path};
 
 use holdfast_tests::{
     harness::{Process, binaries, program, small_disk::SmallDisk, wait},
@@ -113,13 +113,20 @@ async fn a_reverted_trial_restores_the_edits_that_it_has_replaced() {
 async fn a_spare_with_an_edit_takes_over_only_without_it() {
     let (_cluster, mut first, second) = attached(&["--failover", "--exec", SERVICE]).await;
     until_running_on(&first).await;
-    second.write("b", "mine");
+    // An edit counts also if it is too large to store.
+    let large = "x".repeat(2 << 20);
+    second.write("b", &large);
     until_candidate(&second, "unpublished edits").await;
+    second.app("discard", &["--yes"]).await.success();
+    assert_eq!(second.read("b"), "1");
+    second.write("b", &large);
+    second.write("c", "mine");
+    second.until_status("/etc/shop/c").await;
     first.write("a", "2");
     let pushed = first.app("push", &["--now"]).await;
     assert!(pushed.stderr.contains("checked and reloaded"), "{pushed:?}");
     second.until_file("a", "2").await;
-    assert_eq!(second.read("b"), "mine");
+    assert_eq!(second.read("c"), "mine");
 
     // It hands the service over, and leaves no other node.
     first.admin.ok("service stop shop").await;
@@ -134,7 +141,8 @@ async fn a_spare_with_an_edit_takes_over_only_without_it() {
         fs::read_to_string(second.root.join("started")).unwrap(),
         "1"
     );
-    assert_eq!(second.kept().await[0].1, "mine");
+    let kept = BTreeSet::from_iter(second.kept().await.into_iter().map(|it| it.1));
+    assert!(kept == BTreeSet::from([large, "mine".to_owned()]));
     first.admin.ok("service stop shop").await;
 }
 

@@ -324,8 +324,8 @@ fn show_differences(
     for (path, entry) in &stored.entries {
         owners.of(path, entry)?;
     }
-    let present = scan(&attachment.app.scope()?, stored)?.manifest;
-    let changes = present.changes_to(stored);
+    let found = scan(&attachment.app.scope()?, stored)?;
+    let (present, changes) = (&found.manifest, found.changes_to(stored));
     let (lost, new): (Vec<_>, Vec<_>) = changes
         .iter()
         .partition(|(path, _)| present.entries.contains_key(*path));

@@ -39,15 +39,16 @@ impl Discard {
                 "the agent has not installed {name} here; nothing was changed, start it"
             ))
         })?;
-        let present = scan(&scope, &installed)?.manifest;
+        let found = scan(&scope, &installed)?;
+        let present = &found.manifest;
         let wanted = match self.to {
             Some(revision) => {
                 let app = self.app.connect(session).await?;
-                app.with_change_of(revision, &present).await?
+                app.with_change_of(revision, present).await?
             }
             None => installed,
         };
-        let changes = present.changes_to(&wanted.within(&scope));
+        let changes = found.changes_to(&wanted.within(&scope));
         for (path, original) in &changes {
             let edited = present.entries.get(path);
             // Without --to, the lines name the edits that are undone.
