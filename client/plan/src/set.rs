@@ -15,6 +15,7 @@ mod edits;
 mod files;
 mod fitness;
 mod follower;
+mod inspection;
 mod loading;
 mod memory;
 mod monitor;
@@ -47,8 +48,9 @@ use self::{
 };
 pub use self::{
     edit_kind::EditKind,
-    edits::{Edit, EditMemory, Inspection, Packages, Publication, Unpublished},
+    edits::{EditMemory, Publication, Unpublished},
     files::{Digest, Files},
+    inspection::{Edit, Inspection, Packages},
     memory::{Load, Memory},
     monitor::{Health, Observation, Unit},
     newest::{Built, Offer},

@@ -17,7 +17,7 @@ pub(super) struct Pulse {
     /// Whether the check before it has found the same ports.
     are_ports_steady: bool,
     /// Whether a trial runs for a service that has served its addresses.
-    pub(super) is_port_on_trial: bool,
+    is_port_on_trial: bool,
     /// Whether no port served them at the last comparison. That is not the fault of a later trial.
     pub(super) has_lost_ports: bool,
     /// The failed checks since the last one that passed.
@@ -43,6 +43,13 @@ impl Pulse {
             has_lost_ports: self.has_lost_ports,
             ..Self::default()
         };
+    }
+
+    /// A trial fails if the service has served its addresses before, and no longer does on any port.
+    pub(super) fn expect_ports(&mut self, facts: &Facts, is_on_trial: bool) {
+        let view = facts.view.as_ref();
+        let has_listened = view.is_some_and(|view| !view.service.state.ports.is_empty());
+        self.is_port_on_trial = has_listened && is_on_trial;
     }
 
     /// The number of a check that is due, `pause` after the last.

@@ -98,11 +98,9 @@ impl Tenure {
         }
     }
 
-    /// A trial fails if the service has served its addresses before, and no longer does on any port.
     pub(super) fn expect_ports(&mut self, facts: &Facts, needs: &Needs<'_>) {
-        let view = facts.view.as_ref();
-        let has_listened = view.is_some_and(|view| !view.service.state.ports.is_empty());
-        self.pulse.is_port_on_trial = has_listened && needs.iter().any(Set::is_on_trial);
+        let is_on_trial = needs.iter().any(Set::is_on_trial);
+        self.pulse.expect_ports(facts, is_on_trial);
     }
 
     pub(super) fn has_lost_ports(&self) -> bool {
