@@ -338,7 +338,9 @@ impl<'a> Holder<'a> {
         } = self.candidate;
         match census.ending(&settings.units(), is_healthy).await {
             Some(why) => Observation::Ended(self.ending(why)),
-            None => Observation::Healthy(ports::served(settings).await),
+            None => ports::observe(settings)
+                .await
+                .unwrap_or(Observation::Healthy(None)),
         }
     }
 

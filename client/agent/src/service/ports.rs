@@ -7,12 +7,13 @@ use holdfast_app::{
     listening::{Listener, listeners, listeners_outside},
 };
 use holdfast_model::service::Port;
+use holdfast_plan::service::Observation;
 
 use super::Properties;
 use crate::settings::ServiceSettings;
 
-/// Those of its units that no other program shares. `None` without an address, or if this machine cannot tell.
-pub(super) async fn served(service: &ServiceSettings) -> Option<BTreeSet<Port>> {
+/// Finds those of its units that no other program shares. `None` without an address, or if this machine cannot tell.
+pub(super) async fn observe(service: &ServiceSettings) -> Option<Observation> {
     if service.addresses.is_empty() {
         return None;
     }
@@ -26,12 +27,17 @@ pub(super) async fn served(service: &ServiceSettings) -> Option<BTreeSet<Port>> 
             all.extend(listeners(SYSTEMD).ok()?.into_iter().filter(is_own));
         }
     }
+    let listens = !all.is_empty();
     let ports = serving(service, all);
+    if listens && ports.is_empty() {
+        return Some(Observation::ListensElsewhere);
+    }
     let of_udp = ports.iter().filter(|it| matches!(it, Port::Udp(_)));
     let shared = taken(service, &of_udp.copied().collect())
         .await
         .unwrap_or_default();
-    Some(ports.difference(&shared).copied().take(MAX_PORTS).collect())
+    let own = ports.difference(&shared).copied().take(MAX_PORTS);
+    Some(Observation::Healthy(Some(own.collect())))
 }
 
 /// Those of `ports` that another program has, on the wildcard or on an address of the service.

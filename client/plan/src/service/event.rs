@@ -90,6 +90,8 @@ pub enum Event {
 pub enum Observation {
     /// It has passed. With the ports that serve its addresses, if this machine can tell.
     Healthy(Option<BTreeSet<Port>>),
+    /// It has passed, and has ports, but none of them serves its addresses.
+    ListensElsewhere,
     /// It has failed for this reason.
     Unhealthy(String),
     /// An address is at fault, which no change of files excuses.

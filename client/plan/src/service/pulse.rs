@@ -19,7 +19,7 @@ pub(super) struct Pulse {
     /// Whether a trial runs for a service that has served its addresses.
     is_port_on_trial: bool,
     /// Whether no port served them at the last comparison. That is not the fault of a later trial.
-    pub(super) has_lost_ports: bool,
+    pub(super) lacks_ports: bool,
     /// The failed checks since the last one that passed.
     failures: u32,
     has_passed: bool,
@@ -40,7 +40,7 @@ impl Pulse {
             number: self.number + 1,
             ended_at: Some(Time::default()),
             is_port_on_trial: self.is_port_on_trial,
-            has_lost_ports: self.has_lost_ports,
+            lacks_ports: self.lacks_ports,
             ..Self::default()
         };
     }
@@ -72,13 +72,12 @@ impl Pulse {
         }
         self.ended_at = Some(now);
         let earlier_ports = self.ports().cloned();
-        let needs_port = self.is_port_on_trial && !self.has_lost_ports;
-        self.last = Some(match observation {
-            Observation::Healthy(Some(ports)) if ports.is_empty() && needs_port => {
-                Observation::Unhealthy("no port serves its address any more".to_owned())
-            }
-            observation => observation,
-        });
+        let needs_port = self.is_port_on_trial && !self.lacks_ports;
+        self.last = Some(observation);
+        if needs_port && self.ports().is_some_and(BTreeSet::is_empty) {
+            let why = "no port serves its address any more".to_owned();
+            self.last = Some(Observation::Unhealthy(why));
+        }
         self.are_ports_steady = self.ports() == earlier_ports.as_ref();
         if self.why().is_some() {
             self.failures += 1;
@@ -144,7 +143,10 @@ impl Pulse {
             .filter(|it| is_settled && *it != known)
             .cloned();
         // The record keeps the last ports, so that the next holder misses them, too.
-        self.has_lost_ports = new.take_if(|it| it.is_empty()).is_some();
+        let are_gone = new.take_if(|it| it.is_empty()).is_some();
+        // A service that has never had any port may use its addresses otherwise, as a router does.
+        let listens_elsewhere = matches!(self.last, Some(Observation::ListensElsewhere));
+        self.lacks_ports = are_gone || (listens_elsewhere && self.are_ports_steady);
         new
     }
 
@@ -164,19 +166,21 @@ impl Pulse {
     fn ports(&self) -> Option<&BTreeSet<Port>> {
         match &self.last {
             Some(Observation::Healthy(ports)) => ports.as_ref(),
+            Some(Observation::ListensElsewhere) => Some(&NO_PORTS),
             _ => None,
         }
     }
 
     fn why(&self) -> Option<&str> {
         match self.last.as_ref()? {
-            Observation::Healthy(_) => None,
+            Observation::Healthy(_) | Observation::ListensElsewhere => None,
             Observation::Unhealthy(why) | Observation::Disconnected(why) => Some(why),
             Observation::Ended(_) => Some("it has ended"),
         }
     }
 }
 
+static NO_PORTS: BTreeSet<Port> = BTreeSet::new();
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// A rollout need not wait for a long interval.
 const CONFIRMATION_DELAY: Duration = Duration::from_secs(2);

@@ -48,9 +48,9 @@ pub(super) fn obstacle(
     if let Some(why) = facts.setup_problem.clone().or_else(of_files) {
         return Some(Obstacle::hard(why));
     }
-    if tenure.is_some_and(Tenure::has_lost_ports) {
+    if tenure.is_some_and(Tenure::lacks_ports) {
         return Some(Obstacle {
-            why: "no port serves its address any more, so clients get no answer".to_owned(),
+            why: "no port serves its address, so clients get no answer".to_owned(),
             can_stand_in: true,
         });
     }

@@ -103,8 +103,8 @@ impl Tenure {
         self.pulse.expect_ports(facts, is_on_trial);
     }
 
-    pub(super) fn has_lost_ports(&self) -> bool {
-        self.pulse.has_lost_ports && matches!(self.phase, Phase::Running(_))
+    pub(super) fn lacks_ports(&self) -> bool {
+        self.pulse.lacks_ports && matches!(self.phase, Phase::Running(_))
     }
 
     pub(super) fn advance(

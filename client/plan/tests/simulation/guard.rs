@@ -193,9 +193,9 @@ pub(crate) fn execute(world: &mut World, node: usize, service: usize, effect: Ef
         Effect::Stop(_) => stop(world, node, service),
         Effect::Check(number) => world.after_on(node, seconds(0.005), move |world| {
             let tree = &world.nodes[node].processes[service].loaded;
-            let ports = (!has(tree, Flaw::Loopback)).then_some(PORT);
             let observation = match process::health(world, node, service) {
-                Ok(()) => Observation::Healthy(Some(ports.into_iter().collect())),
+                Ok(()) if has(tree, Flaw::Loopback) => Observation::ListensElsewhere,
+                Ok(()) => Observation::Healthy(Some([PORT].into())),
                 Err(why) => Observation::Unhealthy(why),
             };
             world.tell_service(node, service, Event::Checked(number, observation));

@@ -238,6 +238,15 @@ fn a_trial_fails_if_no_port_serves_the_address_any_more() {
 }
 
 #[test]
+fn a_holder_that_listens_only_elsewhere_reports_it_without_earlier_ports() {
+    let mut story = Story::begin(failover());
+    story.push(Flaw::Loopback).wait(60.0);
+    crate::cluster::update(&mut story.world, 0, |it| it.state.ports.clear());
+    let service = &story.wait(60.0).world.cluster.services[0];
+    assert!(service.obstacle("n1").is_some());
+}
+
+#[test]
 fn a_holder_reports_that_no_port_serves_the_address_and_blames_no_later_trial() {
     let mut story = Story::begin(failover());
     let problem = |it: &Story| it.world.cluster.services[0].obstacle("n1").is_some();
