@@ -146,7 +146,7 @@ impl Node {
         // Another problem is usually its cause.
         let obstacle = service.and_then(|it| it.readiness(&node)?.problem.as_ref());
         if let Some(why) = obstacle.filter(|_| problems.is_empty()) {
-            problems.push(format!("it is not ready to start the service: {why}"));
+            problems.push(format!("it is not ready for the service: {why}"));
         }
 
         let conflict_ms = item(CONFLICT_ITEM).and_then(|it| it.result.parse().ok());

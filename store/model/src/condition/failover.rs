@@ -11,6 +11,7 @@ pub(super) fn concerns(facts: &Facts<'_>, service: &Service) -> impl Iterator<It
     let all = [
         suspension(facts, service),
         availability(facts, service),
+        unserved(facts, service),
         redundancy(facts, service),
         failures(facts, service),
         recent_move(facts, service),
@@ -94,6 +95,16 @@ fn availability(facts: &Facts<'_>, service: &Service) -> Option<Concern> {
     })
 }
 
+/// The service runs, but not for its clients. Every other problem of a holder would keep it from standing in.
+fn unserved(facts: &Facts<'_>, service: &Service) -> Option<Concern> {
+    let node = service.active().filter(|_| service.is_running())?;
+    let readiness = service.readiness(node).filter(|it| it.can_stand_in)?;
+    let what = format!("runs on {node}, but {}", readiness.problem.as_ref()?);
+    let concern = facts.concern(Condition::AtRisk, &what);
+    let concern = concern.reported("service-failed", Warning);
+    Some(concern.next(advice::diagnose(facts, node)))
+}
+
 /// Whether the other nodes could take over.
 fn redundancy(facts: &Facts<'_>, service: &Service) -> Option<Concern> {
     let node = service.active().filter(|_| !service.state.is_paused)?;
@@ -109,7 +120,7 @@ fn redundancy(facts: &Facts<'_>, service: &Service) -> Option<Concern> {
         return Some(at_risk(what).next(remedy(facts, service)));
     }
     let why = service.obstacle(node)?;
-    let what = format!("runs on {node}, but has a problem there: {why}");
+    let what = format!("runs on {node}, but might not start there again: {why}");
     Some(at_risk(what).next(advice::status(facts)))
 }
 

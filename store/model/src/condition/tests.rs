@@ -143,6 +143,16 @@ fn a_node_on_which_the_service_has_failed_is_no_spare_and_needs_a_repair() {
 }
 
 #[test]
+fn a_holder_that_does_not_serve_its_address_needs_a_repair() {
+    let shop = Shop::with_failover(|service| {
+        let agent = service.nodes.get_mut("n1").unwrap().as_mut().unwrap();
+        agent.readiness.problem = Some("no port serves its address".to_owned());
+        agent.readiness.can_stand_in = true;
+    });
+    shop.is(AtRisk, "journalctl -u kvagent@shop -u shop.service # on n1");
+}
+
+#[test]
 fn a_failure_is_an_outage_only_when_it_lasts() {
     let mut shop = Shop::with_failover(fail);
     shop.service.as_mut().unwrap().changed_at = now();

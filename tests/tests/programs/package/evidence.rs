@@ -71,6 +71,7 @@ const A_PUSH_THAT_CLOSES_THE_ADDRESS_IS_REVERTED: &str = r"
     echo ADDRESS=127.0.0.1 >/etc/web/settings
     kvctl app push web --now
     eventually sh -c 'kvctl app status web | grep clients.get.no.answer'
+    fails kvctl check | grep clients.get.no.answer
     echo ADDRESS=0.0.0.0 >/etc/web/settings
     kvctl app push web
 ";
