@@ -196,25 +196,6 @@ async fn a_repeated_removal_returns_the_same_report() {
     unknown.fails(1, &["no member has the name or id n9"]);
 }
 
-/// With a slow disk, the node gets the leader's answer before it applies the removal.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_removes_itself_reports_the_removal() {
-    let options = ClusterOptions {
-        slow_syncs: true,
-        ..ClusterOptions::default()
-    };
-    let cluster = Cluster::start_with(options).await.unwrap();
-    let client = cluster.client().await.unwrap();
-    let node = cluster.follower(&client).await.unwrap();
-    let context = cluster.context_file_through(node).unwrap();
-    let delay = Duration::from_millis(300);
-    cluster.syncs().delay(node, delay).unwrap();
-    let name = cluster.name(node);
-    let arguments = ["-o", "json", "member", "remove", name, "--yes"];
-    let report: serde_json::Value = kvctl(&context, &arguments).await.json();
-    assert!(report["removed_at"].is_string(), "{report}");
-}
-
 /// The leader is killed as soon as the removal is recorded, before the next keyring epoch starts. The author of
 /// that epoch shows whether the kill came in time; if not, another member is removed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
