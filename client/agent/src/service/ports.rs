@@ -12,7 +12,8 @@ use holdfast_plan::service::Observation;
 use super::Properties;
 use crate::settings::ServiceSettings;
 
-/// Finds those of its units that no other program shares. `None` without an address, or if this machine cannot tell.
+/// Finds the ports of its units that no other program shares.
+/// `None` without an address, or if this machine cannot tell.
 pub(super) async fn observe(service: &ServiceSettings) -> Option<Observation> {
     if service.addresses.is_empty() {
         return None;

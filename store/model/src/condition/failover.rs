@@ -95,7 +95,7 @@ fn availability(facts: &Facts<'_>, service: &Service) -> Option<Concern> {
     })
 }
 
-/// The service runs, but not for its clients. Every other problem of a holder would keep it from standing in.
+/// No port serves the address. That is the only problem that a holder reports with `can_stand_in`.
 fn unserved(facts: &Facts<'_>, service: &Service) -> Option<Concern> {
     let node = service.active().filter(|_| service.is_running())?;
     let readiness = service.readiness(node).filter(|it| it.can_stand_in)?;
