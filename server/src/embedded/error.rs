@@ -73,6 +73,19 @@ pub enum EmbeddedError {
          its replicas and move their folders away"
     )]
     ClusterRuns(String),
+    /// The folder was restored from one backup, and the file is not that backup.
+    #[error(
+        "{} was restored from another backup than {}; nothing was changed. To keep its data, start without `restore`. To restore \
+         this file, stop all replicas, move the folder away on each of them, and repeat the call",
+        dir.display(),
+        file.display()
+    )]
+    OtherBackup {
+        /// The folder of the replica.
+        dir: PathBuf,
+        /// The file that was not restored.
+        file: PathBuf,
+    },
     /// The backup could not be restored.
     #[error(transparent)]
     Restore(#[from] RestoreError),

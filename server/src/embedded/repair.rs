@@ -1,10 +1,18 @@
 //! What a program does before its start if one, most or all replicas have lost their folders.
 
-use std::{collections::BTreeMap, path::PathBuf, sync::LazyLock, time::SystemTime};
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+    sync::LazyLock,
+    time::SystemTime,
+};
 
 use futures::future::BoxFuture;
 use holdfast_kernel::{
-    dir::{DirError, Maker, NodeDir, UnfinishedDir, starts::Place},
+    dir::{
+        DirError, Maker, NodeDir, UnfinishedDir,
+        starts::{BackupId, Place},
+    },
     listed::{
         Founding, ReplicaList,
         greeting::{self, Stage},
@@ -13,7 +21,7 @@ use holdfast_kernel::{
 
 use super::{Embedded, EmbeddedError, newcomer};
 use crate::{
-    backup::Trust,
+    backup::{BackupError, BackupReader, Trust},
     recover::{RecoverError, Recovery},
     restore::{Holder, RestoreOptions, restore_into},
 };
@@ -96,14 +104,27 @@ impl Embedded {
     /// the backup. Call it on one replica; the others join when they start.
     ///
     /// The cluster gets a new id and CA, as with [`crate::restore`]. Refused while a listed replica serves a cluster.
-    /// If the folder comes from a restore already, this only logs a warning.
+    ///
+    /// If the folder comes from a restore already, this only logs a warning. But if the file is not the backup that the folder
+    /// has recorded, it fails with [`EmbeddedError::OtherBackup`].
     pub async fn restore(&self, backup: impl Into<PathBuf>) -> Result<(), EmbeddedError> {
         self.restore_from(backup.into()).await
     }
 
     fn restore_from(&self, backup: PathBuf) -> BoxFuture<'_, Result<(), EmbeddedError>> {
         Box::pin(async move {
-            if NodeDir::open_without_lock(&self.dir).is_ok_and(|dir| is_restored(&dir)) {
+            if let Some(dir) = NodeDir::open_without_lock(&self.dir)
+                .ok()
+                .filter(is_restored)
+            {
+                if dir
+                    .starts()?
+                    .backup
+                    .is_some_and(|restored| is_other_backup(&backup, &restored))
+                {
+                    let dir = self.dir.clone();
+                    return Err(EmbeddedError::OtherBackup { dir, file: backup });
+                }
                 tracing::warn!(
                     "`restore` does nothing, because this folder was restored already. Remove the call; to restore again, move the folder away"
                 );
@@ -178,6 +199,15 @@ async fn find_members(dir: &NodeDir, list: &ReplicaList) -> BTreeMap<String, Str
 fn is_restored(dir: &NodeDir) -> bool {
     let stored = dir.configuration();
     !stored.founder && stored.cluster_id.get(..8) != Some(&stored.cluster_name)
+}
+
+/// A file that is gone or cannot be read proves nothing, and must not keep the program from starting.
+fn is_other_backup(file: &Path, restored: &BackupId) -> bool {
+    match BackupReader::open(file) {
+        Ok(backup) => BackupId::of(backup.header()) != *restored,
+        Err(BackupError::Io { .. }) => false,
+        Err(_) => true,
+    }
 }
 
 /// Process ids repeat, above all in containers.

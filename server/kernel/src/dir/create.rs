@@ -17,8 +17,12 @@ use serde::{Deserialize, Serialize};
 use super::{
     CA_CERTIFICATE, CA_KEY, CONFIGURATION, CONTEXT, DATA, DATA_MARK, DirError, Found, KEYRING,
     KeyUnlock, NODE_CERTIFICATE, NODE_KEY, NodeDir, NodeKeyFileError, TLS,
-    configuration::NodeConfiguration, data_mark, files, foreign, inspect, lock::DirLock,
-    next_ca::NEXT, node_key, read_configuration,
+    configuration::NodeConfiguration,
+    data_mark, files, foreign, inspect,
+    lock::DirLock,
+    next_ca::NEXT,
+    node_key, read_configuration,
+    starts::{BackupId, Starts},
 };
 use crate::identity::{CertificateAuthority, JoinToken, NodeKey, authority::to_pem};
 
@@ -167,6 +171,16 @@ impl UnfinishedDir {
             next.certificate_pem().as_bytes(),
         )?;
         write(&folder.join(CA_KEY), next.key().to_pem().as_bytes())
+    }
+
+    /// Stores which backup the folder is restored from.
+    #[doc(hidden)]
+    pub fn keep_backup_id(&self, backup: BackupId) -> Result<(), DirError> {
+        let starts = Starts {
+            backup: Some(backup),
+            ..Starts::default()
+        };
+        starts.write(&self.path)
     }
 
     /// The folder for an operator context.

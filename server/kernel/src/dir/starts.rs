@@ -1,7 +1,8 @@
 //! What a replica remembers about its earlier starts, to tell a move from a copy and a repair from its repetition.
 
-use std::{collections::BTreeSet, fs, io};
+use std::{collections::BTreeSet, fs, io, path::Path};
 
+use holdfast_proto::log::v1::BackupHeader;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
@@ -24,6 +25,34 @@ pub struct Starts {
     /// For the first start: see [`crate::listed::greeting::Cluster::founders`].
     pub founders: Vec<u64>,
     pub recover: RecoverCalls,
+    /// The backup from which the folder was restored.
+    pub backup: Option<BackupId>,
+}
+
+impl Starts {
+    pub(super) fn write(&self, folder: &Path) -> Result<(), DirError> {
+        let text = serde_json::to_vec_pretty(self).expect("numbers and texts are JSON");
+        files::write_atomically(&folder.join(STARTS), &text, files::Mode::Private)
+    }
+}
+
+/// Tells a backup from others, whatever its file is called.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupId {
+    cluster_id: String,
+    at_ms: u64,
+    /// Hexadecimal.
+    state_hash: String,
+}
+
+impl BackupId {
+    pub fn of(header: &BackupHeader) -> Self {
+        Self {
+            cluster_id: header.cluster_id.clone(),
+            at_ms: header.at_ms,
+            state_hash: hex::encode(&header.state_hash),
+        }
+    }
 }
 
 /// The settings that replicas share.
@@ -111,8 +140,7 @@ impl NodeDir {
         let mut now = before.clone();
         let result = change(&mut now);
         if now != before {
-            let text = serde_json::to_vec_pretty(&now).expect("numbers and texts are JSON");
-            files::write_atomically(&self.path.join(STARTS), &text, files::Mode::Private)?;
+            now.write(&self.path)?;
         }
         Ok(result)
     }

@@ -24,7 +24,7 @@ use holdfast_kernel::{
     audit::{self, Entry},
     dir::{
         DirError, IssuedCertificates, KeyUnlock, Maker, NodeDir, NodeKeyFileError, UnfinishedDir,
-        configuration::NodeConfiguration,
+        configuration::NodeConfiguration, starts::BackupId,
     },
     identity::{AuthorityError, CertificateAuthority, new_cluster_id},
 };
@@ -214,6 +214,7 @@ pub(crate) fn restore_into(
     configuration.etcd = options.etcd.clone();
     configuration.key_protector = protector;
     unfinished.check(&configuration)?;
+    unfinished.keep_backup_id(BackupId::of(&header))?;
     unfinished.keep_node_key(&node_key, protector, &options.unlock)?;
     let certificate = authority.sign_node(&options.name, &public_key, advertise, now)?;
     if let Some(generation) = generation {

@@ -10,6 +10,7 @@ mod guest;
 mod later_life;
 mod one_cluster;
 mod releases;
+mod restore;
 mod secrets;
 mod site;
 mod tokens_and_bootstrap;
