@@ -12,7 +12,7 @@ use x509_parser::{
     public_key::PublicKey,
 };
 
-use super::{CertificateError, path, pem::pem, signature::has_signed};
+use super::{CertificateError, key, path, pem::pem, signature::has_signed};
 
 /// A certificate with the certificates that lead to its root: the service's first, then each issuer.
 #[derive(Clone, PartialEq, Eq)]
@@ -174,6 +174,16 @@ impl CertificateChain {
             }
         }
         Ok(())
+    }
+
+    /// Refuses a certificate whose kind of key the SDK cannot sign with. For the server, if it does not get the private key.
+    #[doc(hidden)]
+    pub fn check_key_type(&self) -> Result<(), CertificateError> {
+        if key::is_supported(parse(&self.certificates[0])?.public_key()) {
+            Ok(())
+        } else {
+            Err(CertificateError::UnknownKey)
+        }
     }
 
     /// Refuses a certificate that lacks one of these DNS names or IP addresses.

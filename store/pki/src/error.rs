@@ -61,8 +61,8 @@ pub enum CertificateError {
     NoCertificate,
     /// An algorithm or curve that is not supported.
     #[error(
-        "the private key has an unsupported algorithm or curve; use RSA, ECDSA with P-256, P-384 or \
-         P-521, or Ed25519"
+        "the private key has an unsupported algorithm or curve; use RSA of 2048 to 8192 bits, ECDSA with \
+         P-256, P-384 or P-521, or Ed25519"
     )]
     UnknownKey,
     /// Key and certificate do not belong together.

@@ -13,6 +13,7 @@ use aws_lc_rs::{
 };
 use holdfast_seal::Secret;
 use rustls_pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer};
+use x509_parser::{oid_registry as oid, public_key::PublicKey, x509::SubjectPublicKeyInfo};
 use zeroize::Zeroizing;
 
 use super::{CertificateError, pem};
@@ -91,6 +92,24 @@ impl PrivateKey {
 impl fmt::Debug for PrivateKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("PrivateKey(..)")
+    }
+}
+
+/// Whether a public key is of a kind that a [`PrivateKey`] can have.
+pub(crate) fn is_supported(key: &SubjectPublicKeyInfo<'_>) -> bool {
+    match key.parsed() {
+        Ok(PublicKey::RSA(rsa)) => (2048..=8192).contains(&rsa.key_size()),
+        Ok(PublicKey::EC(point)) => {
+            let known = [
+                oid::OID_EC_P256,
+                oid::OID_NIST_EC_P384,
+                oid::OID_NIST_EC_P521,
+            ];
+            let curve = key.algorithm.parameters().and_then(|it| it.as_oid().ok());
+            let is_uncompressed = point.data().starts_with(&[4]);
+            is_uncompressed && curve.is_some_and(|curve| known.contains(&curve))
+        }
+        _ => key.algorithm.algorithm == oid::OID_SIG_ED25519,
     }
 }
 

@@ -8,6 +8,7 @@ use cryptoki::{
     error::{Error, RvError},
     mechanism::{
         Mechanism, MechanismType,
+        eddsa::{EddsaParams, EddsaSignatureScheme},
         rsa::{PkcsMgfType, PkcsPssParams},
     },
     object::{Attribute, ObjectClass, ObjectHandle},
@@ -19,6 +20,7 @@ use parking_lot::Mutex;
 use rustls::{
     SignatureAlgorithm, SignatureScheme,
     crypto::aws_lc_rs::default_provider,
+    pki_types::SubjectPublicKeyInfoDer,
     sign::{Signer, SigningKey},
 };
 
@@ -214,6 +216,7 @@ impl SigningKey for ModuleKey {
             Some(SignatureScheme::RSA_PSS_SHA256 | SignatureScheme::RSA_PKCS1_SHA256) => {
                 SignatureAlgorithm::RSA
             }
+            Some(SignatureScheme::ED25519) => SignatureAlgorithm::ED25519,
             _ => SignatureAlgorithm::ECDSA,
         }
     }
@@ -257,6 +260,11 @@ impl OpenKey {
         match scheme {
             SignatureScheme::ECDSA_NISTP256_SHA256 => ecdsa(&digest::SHA256),
             SignatureScheme::ECDSA_NISTP384_SHA384 => ecdsa(&digest::SHA384),
+            SignatureScheme::ECDSA_NISTP521_SHA512 => ecdsa(&digest::SHA512),
+            SignatureScheme::ED25519 => {
+                let mechanism = Mechanism::Eddsa(EddsaParams::new(EddsaSignatureScheme::Pure));
+                self.session.sign(&mechanism, self.key, message)
+            }
             SignatureScheme::RSA_PSS_SHA256 => {
                 let parameters = PkcsPssParams {
                     hash_alg: MechanismType::SHA256,
@@ -309,17 +317,16 @@ fn is_valid(
     message: &[u8],
     signature: &[u8],
 ) -> bool {
-    let Ok(leaf) = webpki::EndEntityCert::try_from(&chain.certificates()[0]) else {
+    // Only the key, because webpki refuses some certificates that `import` accepts.
+    let key = SubjectPublicKeyInfoDer::from(chain.info().public_key.as_slice());
+    let Ok(key) = webpki::RawPublicKeyEntity::try_from(&key) else {
         return false;
     };
     let known = default_provider().signature_verification_algorithms.mapping;
     let algorithms = known.iter().find(|(known, _)| *known == scheme);
     // TLS 1.3 allows only the first, whose curve is the one that the scheme names.
     let algorithm = algorithms.and_then(|(_, algorithms)| algorithms.first());
-    algorithm.is_some_and(|algorithm| {
-        leaf.verify_signature(*algorithm, message, signature)
-            .is_ok()
-    })
+    algorithm.is_some_and(|algorithm| key.verify_signature(*algorithm, message, signature).is_ok())
 }
 
 fn is_lost(reason: &RvError) -> bool {
@@ -347,9 +354,11 @@ fn failed(error: &Error) -> CertificateError {
 }
 
 /// The preferred first.
-const SCHEMES: [SignatureScheme; 4] = [
+const SCHEMES: [SignatureScheme; 6] = [
     SignatureScheme::ECDSA_NISTP256_SHA256,
     SignatureScheme::ECDSA_NISTP384_SHA384,
+    SignatureScheme::ECDSA_NISTP521_SHA512,
+    SignatureScheme::ED25519,
     SignatureScheme::RSA_PSS_SHA256,
     SignatureScheme::RSA_PKCS1_SHA256,
 ];

@@ -198,13 +198,13 @@ fn build(
     check(info)?;
     let chain = keyed.chain().certificates().to_vec();
     let provider = aws_lc_rs::default_provider();
-    let certified = CertifiedKey::from_der(chain, keyed.key().to_rustls(), &provider);
-    let certified = certified.map_err(|error| CertificateError::Damaged {
-        what: "certificate",
-        why: error.to_string(),
-    })?;
+    let signing_key = provider
+        .key_provider
+        .load_private_key(keyed.key().to_rustls());
+    let signing_key = signing_key.map_err(|_| CertificateError::UnknownKey)?;
     Ok(Version {
-        value: Arc::new(certified),
+        // The key is known to match. `CertifiedKey::from_der` would check that again, with a parser that refuses version 1.
+        value: Arc::new(CertifiedKey::new(chain, signing_key)),
         certificates: vec![info.clone()],
         revision: written.max(key.modified),
     })

@@ -137,6 +137,9 @@ impl Planner<'_> {
         let file = CertificateFile::read(certificate, None).map_err(invalid)?;
         let chain = CertificateChain::new(file.certificates, None).map_err(invalid)?;
         let (chain, warnings) = self.examine(name, chain, &template.settings)?;
+        if template.settings.purpose == Purpose::Tls {
+            chain.check_key_type().map_err(invalid)?;
+        }
         let mut change = Change::new(self.state, name);
         change.warnings = warnings;
         change.put(name.key(Part::Certificate), Value::Text(chain.to_pem()));
