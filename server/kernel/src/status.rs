@@ -3,7 +3,7 @@
 //! Invariant: [`Reason::UnknownOutcome`] alone means that a write may have happened; every other
 //! refusal of a write means that nothing was changed. No message carries a value or a path.
 
-use holdfast_core::{ReadError, Refusal};
+use holdfast_core::{ReadError, Refusal, State};
 use holdfast_disk::HistoryError;
 use holdfast_proto::log::v1::refusal;
 pub use holdfast_proto::reason::{EXPECTED, FOUND, REASON, Reason};
@@ -84,14 +84,27 @@ pub fn no_past(error: &HistoryError) -> Status {
 
 /// A read at a revision that the state does not keep.
 #[doc(hidden)]
-pub fn not_readable(error: &ReadError) -> Status {
+pub fn not_readable(state: &State, error: &ReadError) -> Status {
     let (reason, found) = match error {
         ReadError::Compacted { oldest } => (Reason::Compacted, *oldest),
         ReadError::Future { newest } => (Reason::FutureRevision, *newest),
     };
-    let mut status = reason.status(error.to_string());
+    let restore = ended_by_restore(state, found.saturating_sub(1));
+    let restore = restore.filter(|_| reason == Reason::Compacted);
+    let mut status = reason.status(restore.unwrap_or_else(|| error.to_string()));
     status.metadata_mut().insert(FOUND, number(found));
     status
+}
+
+/// Says so if a revision lies before a restore, and nothing was compacted since.
+#[doc(hidden)]
+pub fn ended_by_restore(state: &State, revision: u64) -> Option<String> {
+    // A restore gives the cluster a new id, skips revisions, and compacts up to the skip. A recovery only skips.
+    let (cluster, oldest) = (state.cluster()?, state.compacted());
+    let skip = state.folder_versions().last_skip(oldest)?;
+    let is_restore = cluster.id != cluster.lineage && skip.revision == oldest;
+    (is_restore && revision < oldest)
+        .then(|| format!("a restore from a backup has ended the history before revision {oldest}"))
 }
 
 /// What a wait gets when the node stops.

@@ -223,11 +223,11 @@ fn then(
 ) -> Result<v1::RangeResponse, Status> {
     let rows = state
         .versions_at_where(range, revision.get(), |key| wanted.is_in_folder(key))
-        .map_err(|error| status::not_readable(&error))?;
+        .map_err(|error| status::not_readable(state, &error))?;
     let mut page = Page::new(revision.get());
     if !wanted.count_only {
         for row in rows {
-            let row = row.map_err(|error| status::not_readable(&error))?;
+            let row = row.map_err(|error| status::not_readable(state, &error))?;
             let store = context.replica.store();
             let is_shown = match wanted.shown {
                 Shown::All => true,
@@ -307,7 +307,7 @@ impl Page {
                 secrets: true,
             };
             let count = context.range_counts.count(state, range, visible);
-            let count = count.map_err(|error| status::not_readable(&error))?;
+            let count = count.map_err(|error| status::not_readable(state, &error))?;
             // Records are counted in the newest state, also for an older revision.
             self.answer.count = match wanted.shown {
                 Shown::All => count,

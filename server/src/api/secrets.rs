@@ -19,7 +19,7 @@ use holdfast_kernel::{
         deadline::{self, pause},
     },
     keyring::envelopes::{self, OPENS_SOON},
-    status::{Reason, invalid},
+    status::{self, Reason, invalid},
 };
 use holdfast_model::{certificate, cluster_version::SECRET_TYPES};
 use holdfast_proto::{
@@ -284,9 +284,11 @@ impl SecretsService {
                 0 => {
                     format!("there is no secret {key}; `kvctl secret list` shows the existing ones")
                 }
-                _ => format!(
-                    "there was no secret {key} at revision {revision}, or it is no longer kept"
-                ),
+                _ => {
+                    let cause = status::ended_by_restore(&state, revision);
+                    let cause = cause.as_deref().unwrap_or("it is no longer kept");
+                    format!("there was no secret {key} at revision {revision}, or {cause}")
+                }
             })
         };
         if revision > state.revision() {

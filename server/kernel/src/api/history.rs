@@ -122,7 +122,7 @@ pub async fn diff(
             return Ok((differences(&store, changed)?, Some(remarks)));
         }
         let changed = state.diff(&range, from, to);
-        let mut changed = changed.map_err(|error| status::not_readable(&error))?;
+        let mut changed = changed.map_err(|error| status::not_readable(&state, &error))?;
         if request.without_records {
             changed.retain(|it| !is_record(&store, &state, &range, &it.key, [from, to]));
         }

@@ -91,7 +91,7 @@ pub(super) fn undone(
     let store = context.replica.store();
     let permit = compares_for.map(|caller| caller.permit(state));
     let known = state.known_differences(range, to);
-    let known = known.map_err(|error| status::not_readable(&error))?;
+    let known = known.map_err(|error| status::not_readable(state, &error))?;
     let is_included = |key: &Key| !history::is_record(store, state, range, key, [to, now]);
     let skips_lost = skips_lost && range.as_single().is_none();
     // The parts of a record belong together.

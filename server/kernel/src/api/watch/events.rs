@@ -121,7 +121,7 @@ pub(super) fn older(
     let changes = match found {
         Ok(changes) => changes,
         Err(ReadError::Compacted { oldest }) => return Ok(Older::Compacted { oldest }),
-        Err(error) => return Err(status::not_readable(&error)),
+        Err(error) => return Err(status::not_readable(state, &error)),
     };
     let mut batch = Batch::new(revisions.start);
     let mut bytes = 0;
