@@ -109,6 +109,7 @@ pub mod services;
 pub mod transit;
 mod transport;
 pub mod units;
+mod user_code;
 
 /// The types of secrets.
 pub mod secret {

@@ -122,7 +122,7 @@ impl CertificateLoader<CertificateDecryptor> {
             keys.remember(versions(&mirror.snapshot())).await;
             keys.review_at_start(&mirror).await;
             let (held, mut task) = (keys.shared(), JoinSet::new());
-            task.spawn(hold(name.clone(), mirror, keys));
+            task.spawn(mirror.supervise(hold(name.clone(), mirror.clone(), keys)));
             Ok(CertificateDecryptor {
                 certificates: source.client.certificates(),
                 name,

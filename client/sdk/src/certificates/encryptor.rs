@@ -89,7 +89,8 @@ impl CertificateLoader<CertificateEncryptor> {
                 | Some(Ok(_) | Err(EnvelopeError::Certificate(CertificateError::Expired { .. }))) =>
                 {
                     let mut task = JoinSet::new();
-                    task.spawn(hold(name.clone(), live.mirror().clone(), keys));
+                    let mirror = live.mirror();
+                    task.spawn(mirror.supervise(hold(name.clone(), mirror.clone(), keys)));
                     Ok(CertificateEncryptor {
                         certificates,
                         name,

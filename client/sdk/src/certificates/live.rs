@@ -353,10 +353,21 @@ impl LiveSource {
 
 impl<T: Send + Sync> Follower<T> {
     async fn run(mut self) {
+        self.mirror.clone().supervise(self.follow()).await;
+        // The reporter must live on to tell of the end.
+        self.report();
+        std::future::pending().await
+    }
+
+    fn report(&self) {
+        if let Some(reporter) = &self.reporter {
+            reporter.tell(&self.shared, &self.mirror, self.kept.as_ref());
+        }
+    }
+
+    async fn follow(&mut self) {
         loop {
-            if let Some(reporter) = &self.reporter {
-                reporter.tell(&self.shared, &self.mirror, self.kept.as_ref());
-            }
+            self.report();
             // A version that is not valid yet becomes valid without a change.
             let has_problem = self.shared.problem.lock().is_some();
             tokio::select! {

@@ -206,14 +206,11 @@ impl KeptMirrorBuilder {
                 // Only configurations have overrides.
                 administrators: watch::channel(None).1,
             };
-            tasks.spawn(writer.run());
+            tasks.spawn(mirror.supervise(writer.run()));
             if saves_every_state {
-                tasks.spawn(cache_states(
-                    mirror.clone(),
-                    is_kept,
-                    may_lack_secrets,
-                    requests.clone(),
-                ));
+                let saving =
+                    cache_states(mirror.clone(), is_kept, may_lack_secrets, requests.clone());
+                tasks.spawn(mirror.supervise(saving));
             }
             let cache = Arc::new(CacheTasks {
                 _tasks: tasks,

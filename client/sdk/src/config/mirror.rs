@@ -8,6 +8,7 @@ mod rights;
 mod secret_fetcher;
 mod snapshot;
 mod start;
+mod task;
 mod view;
 
 use std::{
@@ -21,11 +22,9 @@ use std::{
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use parking_lot::Mutex;
-use tokio::{
-    sync::{Notify, watch},
-    task::AbortHandle,
-};
+use tokio::sync::{Notify, watch};
 
+use self::task::Task;
 pub use self::view::{MirrorRead, MirrorView};
 pub(crate) use self::{
     refusal::{Refusal, Refusals},
@@ -152,14 +151,9 @@ struct Shared {
     refused: ArcSwap<Refusals>,
     /// Notified after each attempt to reveal secrets, and when a revert is noticed.
     secrets_checked: watch::Sender<()>,
+    /// Whether a [supervised](Mirror::supervise) task has panicked.
+    has_lost_task: AtomicBool,
 }
-
-/// A background task that ends with the last clone of its mirror.
-struct Task(AbortHandle);
-
-/// Only its runtime ends the task of a mirror that is still in use.
-const NOT_FOLLOWING: &str = "it gets no changes, because the tokio runtime in which it was opened has ended; open it again \
-    in a runtime that outlives it";
 
 impl Mirror {
     /// Borrows the current view. Wait-free, takes a few nanoseconds.
@@ -275,8 +269,8 @@ impl Mirror {
     /// [`Mirror::problem`], except for the secrets that it does without. For the agent.
     #[doc(hidden)]
     pub fn failure(&self) -> Option<String> {
-        if self.follower.0.is_finished() {
-            return Some(NOT_FOLLOWING.to_owned());
+        if let Some(ended) = self.ended_task() {
+            return Some(ended.to_owned());
         }
         let following = self
             .shared
@@ -398,12 +392,6 @@ impl std::fmt::Debug for Mirror {
     }
 }
 
-impl Drop for Task {
-    fn drop(&mut self) {
-        self.0.abort();
-    }
-}
-
 impl Shared {
     fn new() -> Self {
         Self {
@@ -430,6 +418,7 @@ impl Shared {
             rights_checked_at: Mutex::new(None),
             refused: ArcSwap::default(),
             secrets_checked: watch::Sender::new(()),
+            has_lost_task: AtomicBool::new(false),
         }
     }
 

@@ -49,6 +49,15 @@ impl Follower {
     }
 
     pub(super) async fn run(mut self) {
+        self.mirror.clone().supervise(self.follow()).await;
+        // The reporter must live on to tell of the end.
+        if let Some(reporter) = &self.reporter {
+            reporter.tell(self.report());
+        }
+        std::future::pending().await
+    }
+
+    async fn follow(&mut self) {
         let mut changes = self.mirror.watch_from(0);
         loop {
             self.update().await;

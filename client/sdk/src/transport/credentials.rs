@@ -22,7 +22,9 @@ use parking_lot::Mutex;
 use rustls::ClientConfig;
 use tokio::sync::Notify;
 
-use crate::{ConnectError, Context, ContextError, MemberFile, transport::tls};
+use crate::{
+    ConnectError, Context, ContextError, MemberFile, transport::tls, user_code::catch_panic,
+};
 
 /// The TLS configuration of a context.
 pub(crate) struct Credentials {
@@ -181,7 +183,9 @@ impl Credentials {
 
     /// Asks the issuer for credentials, and uses them if they are wanted. Stores nothing. May block.
     pub(crate) fn reissue(&self, is_wanted: impl FnOnce(&Context) -> bool) -> Result<(), String> {
-        let issued = self.issuer.get().map(|issuer| issuer()).transpose()?;
+        let issued = catch_panic(|| self.issuer.get().map(|issuer| issuer()));
+        let issued = issued.map_err(|_| "the function of `renew_with` has panicked")?;
+        let issued = issued.transpose()?;
         let Some(context) = issued.filter(is_wanted) else {
             return Ok(());
         };

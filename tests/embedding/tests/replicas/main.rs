@@ -10,6 +10,7 @@ mod guest;
 mod later_life;
 mod one_cluster;
 mod openssl;
+mod panics;
 mod releases;
 mod restore;
 mod secrets;

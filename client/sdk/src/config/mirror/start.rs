@@ -148,7 +148,7 @@ impl Client {
         );
         let problem = shared.problem.subscribe();
         let mirror = Mirror {
-            follower: Arc::new(Task(tokio::spawn(follower.run(check)).abort_handle())),
+            follower: Arc::new(Task::spawn(&shared, follower.run(check))),
             _secret_fetcher: None,
             shared,
         };
@@ -215,8 +215,7 @@ impl Mirror {
     ) -> Option<oneshot::Receiver<Result<(), ReadError>>> {
         let fetcher = SecretFetcher::new(client.clone(), reveal?, Arc::clone(&self.shared));
         let (first, opened) = oneshot::channel();
-        let keeping = tokio::spawn(fetcher.run(first)).abort_handle();
-        self._secret_fetcher = Some(Arc::new(Task(keeping)));
+        self._secret_fetcher = Some(Arc::new(Task::spawn(&self.shared, fetcher.run(first))));
         Some(opened)
     }
 }

@@ -5,7 +5,7 @@ use std::{fmt, path::PathBuf};
 use holdfast_proto::Key;
 use serde::de::Expected;
 
-use crate::{CacheError, ReadError, config::cache::StartError};
+use crate::{CacheError, ReadError, config::cache::StartError, user_code::Panicked};
 
 /// Why a state of the prefix was not accepted.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
@@ -45,6 +45,11 @@ pub enum ConfigError {
     /// The validator rejected the configuration.
     #[error("the validator rejected it: {0}")]
     Invalid(String),
+    /// The validator or a `Deserialize` of the type has panicked. The panic's message may quote a secret, and is left out.
+    #[error(
+        "the program has panicked while it read or checked these settings; correct the latest change"
+    )]
+    Panicked,
     /// A secret was not revealed.
     #[error("the secret {key} is not available: {why}")]
     Secret {
@@ -125,6 +130,7 @@ impl ConfigError {
                 | Self::Clash { .. }
                 | Self::Field(_)
                 | Self::Invalid(_)
+                | Self::Panicked
                 | Self::Secret { .. }
         )
     }
@@ -142,6 +148,12 @@ impl ConfigError {
             ReadError::Denied { .. } => Self::Denied { prefix, why },
             _ => Self::Read { prefix, why },
         }
+    }
+}
+
+impl From<Panicked> for ConfigError {
+    fn from(_: Panicked) -> Self {
+        Self::Panicked
     }
 }
 

@@ -18,6 +18,7 @@ use super::{
 use crate::{
     Entry, Key, MirrorView, Value,
     config::mirror::{SecretSnapshot, Secrets},
+    user_code::catch_panic,
 };
 
 impl<T> Config<T> {
@@ -85,7 +86,8 @@ impl<T: DeserializeOwned> FileFollower<T> {
             if now == previous && now != self.content {
                 self.content = previous;
                 self.revision += 1;
-                config.offer(self.revision, self.build());
+                // The previous value is dropped last, so a panic of its `Drop` loses nothing.
+                drop(catch_panic(|| config.offer(self.revision, self.build())));
             }
             previous = now;
         }

@@ -21,7 +21,10 @@ use super::{
     sources::Sources,
     unused,
 };
-use crate::{Entry, MirrorView, Override, client::SecretFilter, config::mirror::SecretSnapshot};
+use crate::{
+    Entry, MirrorView, Override, client::SecretFilter, config::mirror::SecretSnapshot,
+    user_code::catch_panic,
+};
 
 /// Converts a state of the prefix into a configuration.
 pub(super) struct ConfigLoader<T> {
@@ -54,8 +57,8 @@ impl<T: DeserializeOwned> ConfigLoader<T> {
         if let Some(clash) = clashes.first() {
             return Err(clash_error(clash, &chosen));
         }
-        let (value, secrets) = read(&mut settings, &chosen, secrets)?;
-        (self.validator)(&value).map_err(ConfigError::Invalid)?;
+        let (value, secrets) = catch_panic(|| read(&mut settings, &chosen, secrets))??;
+        catch_panic(|| (self.validator)(&value))?.map_err(ConfigError::Invalid)?;
         self.record_used(view);
         let sources = Sources::of(&settings, &chosen, active_override.map(Arc::as_ref));
         Ok(Loaded {

@@ -134,7 +134,7 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
     }
 
     /// Checks each new state before it is used. The error is available in [`Config::status`], so it
-    /// must not contain secrets.
+    /// must not contain secrets. A panic rejects the state, too.
     pub fn validate<E: fmt::Display>(
         mut self,
         check: impl Fn(&T) -> Result<(), E> + Send + Sync + 'static,
@@ -359,7 +359,7 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
                 status: Arc::clone(&queue.status),
                 administrators: administrators.subscribe(),
             };
-            tasks.spawn(writer.run());
+            tasks.spawn(mirror.supervise(writer.run()));
         }
         if let Some(reporter) = &reporter {
             let status_reporter = StatusReporter {
@@ -371,7 +371,7 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
                 mirror: mirror.clone(),
                 shared: Arc::clone(&shared),
             };
-            tasks.spawn(status_reporter.run());
+            tasks.spawn(mirror.supervise(status_reporter.run()));
         }
         let changes = mirror.watch_from(revision);
         if let Some(request) = save_request {
@@ -387,7 +387,7 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
             accepted: override_watcher.is_some().then_some(snapshot),
             override_watcher,
         };
-        tasks.spawn(follower.run());
+        tasks.spawn(mirror.supervise(follower.run()));
         let live = Some(Arc::new(Live {
             mirror,
             _tasks: tasks,

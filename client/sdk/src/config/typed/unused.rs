@@ -7,9 +7,13 @@ use serde::de::{
     self, DeserializeOwned, Deserializer, IntoDeserializer, Visitor, value::MapDeserializer,
 };
 
+use crate::user_code::catch_panic;
+
 /// Offers only this field to the type. With `flatten` and tagged enums the answer depends on other values, and is `false`.
 pub(super) fn is_ignored<T: DeserializeOwned>(field: &str) -> bool {
-    matches!(T::deserialize(Probe(field)), Err(Outcome::Ignored))
+    let is_ignored = || matches!(T::deserialize(Probe(field)), Err(Outcome::Ignored));
+    // A type that unwraps panics here, because the probe gives it only errors.
+    catch_panic(is_ignored).unwrap_or(false)
 }
 
 /// The rest of the field's name. Every deserialization ends with an [`Outcome`], so no value is ever built.
