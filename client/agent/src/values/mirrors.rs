@@ -166,7 +166,7 @@ impl MirrorPool {
             limit: 1,
             ..HistoryOptions::default()
         };
-        let history = self.client.history(key, options).await?;
+        let history = self.client.key_history(key, options).await?;
         Ok(history
             .versions
             .first()

@@ -131,7 +131,7 @@ impl Call<'_> {
         let history = self
             .api
             .client
-            .history(folder::key_of(entry)?, options)
+            .key_history(folder::key_of(entry)?, options)
             .await?;
         let written = history.versions.into_iter().filter(|it| !it.deleted);
         Ok(written

@@ -1,19 +1,24 @@
-//! History: versions of a key, differences between revisions, and retention.
+//! History: versions of a key or a prefix, differences between revisions, and retention.
+
+mod range;
 
 use std::{mem::take, time::Duration};
 
+use futures::future::BoxFuture;
 use holdfast_proto::{Key, KeyRange, Revision, v1};
 
 use crate::{
-    Client, Entry, ReadError, WriteError,
+    Client, Entry, RangeOptions, ReadError, WriteError,
     kv::{entry::InvalidResponse, read},
     transport::attempt::Attempt,
 };
 
+pub use self::range::RangeHistory;
+
 /// One retained version of a key.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Version {
-    /// Revision, author, time and comment; the value if requested.
+    /// Key, revision, author, time and comment; the value if requested.
     pub entry: Entry,
     /// Whether this version is a deletion.
     pub deleted: bool,
@@ -21,10 +26,10 @@ pub struct Version {
     pub digest: Vec<u8>,
 }
 
-/// Options for reading a key's history.
+/// Options for reading a history.
 #[derive(Clone, Debug, Default)]
 pub struct HistoryOptions {
-    /// Maximum number of versions; 0: all retained ones.
+    /// Maximum number of versions; 0: all retained ones. The history of a prefix exceeds it to complete its last revision.
     pub limit: u64,
     /// Only versions before this revision; `None`: start with the latest.
     pub before: Option<Revision>,
@@ -32,7 +37,7 @@ pub struct HistoryOptions {
     pub values: bool,
 }
 
-/// Retained versions of a key.
+/// Retained versions of a key, or of the keys below a prefix.
 ///
 /// ```no_run
 /// use holdfast_client::{Client, HistoryOptions, Revision};
@@ -101,28 +106,76 @@ pub struct Retention {
 
 impl Client {
     /// Returns the retained versions of a key, newest first.
+    ///
+    /// A name that ends in `/` is a prefix, unless a key has that name. Its history has the versions of all keys below it. A
+    /// key that is deleted now is included if all changes of the prefix since its deletion are retained.
     pub async fn history<K>(&self, key: K, options: HistoryOptions) -> Result<History, ReadError>
     where
         K: TryInto<Key>,
         K::Error: std::fmt::Display,
     {
-        let request = v1::HistoryRequest {
-            key: read::parse_key(key)?.to_bytes(),
+        self.key_or_prefix_history(read::parse_key(key)?, options)
+            .await
+    }
+
+    fn key_or_prefix_history(
+        &self,
+        name: Key,
+        options: HistoryOptions,
+    ) -> BoxFuture<'_, Result<History, ReadError>> {
+        Box::pin(async move {
+            if !name.as_bytes().ends_with(b"/") || self.has_versions(&name).await? {
+                return self.key_history(name, options).await;
+            }
+            let range = KeyRange::prefix(name.to_bytes());
+            let keys_only = RangeOptions {
+                keys_only: true,
+                ..RangeOptions::default()
+            };
+            let present = self.range_all(range.clone(), keys_only).await?;
+            Ok(self.range_history(range, present, options).await?.history)
+        })
+    }
+
+    async fn has_versions(&self, key: &Key) -> Result<bool, ReadError> {
+        let newest = HistoryOptions {
+            limit: 1,
+            ..HistoryOptions::default()
+        };
+        let history = self.key_history(key.clone(), newest).await?;
+        Ok(!history.versions.is_empty())
+    }
+
+    /// Like [`Client::history`], but the name is never a prefix.
+    #[doc(hidden)]
+    pub async fn key_history(
+        &self,
+        key: Key,
+        options: HistoryOptions,
+    ) -> Result<History, ReadError> {
+        let mut request = v1::HistoryRequest {
+            key: key.to_bytes(),
             limit: options.limit,
             before: options.before.map_or(0, Revision::get),
             values: options.values,
         };
-        let rpc = async |attempt: Attempt, request| attempt.kv().history(request).await;
-        let response = self.send_read(&request, rpc).await?;
-        Ok(History {
-            versions: response
-                .message
-                .versions
-                .into_iter()
-                .map(Version::from_wire)
-                .collect::<Result<_, _>>()?,
-            more: response.message.more,
-        })
+        let mut versions = Vec::new();
+        // A response also ends at a size limit.
+        loop {
+            let rpc = async |attempt: Attempt, request| attempt.kv().history(request).await;
+            let response = self.send_read(&request, rpc).await?.message;
+            let received = response.versions.len() as u64;
+            for version in response.versions {
+                let version = Version::from_wire(version)?;
+                request.before = version.entry.modified.get();
+                versions.push(version);
+            }
+            let (more, is_full) = (response.more, received == request.limit);
+            if !more || is_full || received == 0 {
+                return Ok(History { versions, more });
+            }
+            request.limit = request.limit.saturating_sub(received);
+        }
     }
 
     /// Whether the history of a secret has a destroyed version.

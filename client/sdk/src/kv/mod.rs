@@ -15,8 +15,6 @@ pub(crate) mod transaction;
 pub(crate) mod watch;
 pub(crate) mod write;
 
-#[doc(hidden)]
-pub use self::read::Pages;
 pub use self::{
     change::{ChangeError, ChangesClient, StoredChange},
     history::{Diff, Difference, History, HistoryOptions, Retention, RolledBack, Version},
@@ -27,6 +25,8 @@ pub use self::{
     watch::{EventKind, WatchEvent},
     write::Deleted,
 };
+#[doc(hidden)]
+pub use self::{history::RangeHistory, read::Pages};
 pub use crate::{
     error::WatchError,
     options::{

@@ -58,6 +58,8 @@ pub struct Watch {
     options: WatchOptions,
     cursor: Cursor,
     seen: Seen,
+    /// The first revision from which the server can replay, as it said before the latest reset; 0: it has not said so.
+    pub(super) oldest_retained: u64,
     connection: Option<Connection>,
     /// Entries of an incomplete snapshot.
     partial: Vec<Entry>,
@@ -99,6 +101,7 @@ impl Client {
                 unchanged_since: options.from.map_or(0, |from| from.get() - 1),
                 ..v1::WatchSeen::default()
             }),
+            oldest_retained: 0,
             client: self.clone(),
             range,
             options,
@@ -370,7 +373,8 @@ impl Watch {
                 let revision = progress.revision;
                 Ok(Some(WatchItem::Progress { revision }))
             }
-            Body::Compacted(_) => {
+            Body::Compacted(compacted) => {
+                self.oldest_retained = compacted.compacted;
                 self.partial.clear();
                 Ok(None)
             }

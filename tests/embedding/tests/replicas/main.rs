@@ -7,6 +7,7 @@ mod churn;
 mod copies;
 mod faults;
 mod guest;
+mod history;
 mod later_life;
 mod one_cluster;
 mod openssl;

@@ -142,7 +142,7 @@ impl Diff {
             limit: 2,
             ..HistoryOptions::default()
         };
-        let history = client.history(self.key.clone(), options).await?;
+        let history = client.key_history(self.key.clone(), options).await?;
         match &history.versions[..] {
             [_, before, ..] => Ok(before.entry.modified),
             [only] => Err(CommandError::failed(format!(

@@ -43,11 +43,14 @@ impl History {
             versions: Vec::new(),
             more: false,
         };
+        let options = options(self.limit, !self.no_values);
         if !self.prefix {
-            history = read(&client, &self.key, self.limit, !self.no_values).await?;
+            history = client
+                .key_history(self.key.clone(), options.clone())
+                .await?;
         }
         if history.versions.is_empty() {
-            history = prefix::read(session, &client, &self).await?;
+            history = prefix::read(session, &client, &self.key, options).await?;
         }
         let history = require_versions(&self.key, history)?;
         let has_others = self.prefix || history.versions.iter().any(|it| it.entry.key != self.key);
@@ -90,36 +93,16 @@ pub(crate) async fn read_all(
     limit: Option<u64>,
     values: bool,
 ) -> Result<sdk::History, CommandError> {
-    require_versions(key, read(client, key, limit, values).await?)
+    let history = client.key_history(key.clone(), options(limit, values));
+    require_versions(key, history.await?)
 }
 
-/// Reads the stored versions, page by page if no limit is given.
-async fn read(
-    client: &Client,
-    key: &Key,
-    limit: Option<u64>,
-    values: bool,
-) -> Result<sdk::History, CommandError> {
-    let options = HistoryOptions {
+fn options(limit: Option<u64>, values: bool) -> HistoryOptions {
+    HistoryOptions {
         limit: limit.unwrap_or(0),
         before: None,
         values,
-    };
-    let mut history = client.history(key.clone(), options.clone()).await?;
-    while limit.is_none() && history.more {
-        let before = history
-            .versions
-            .last()
-            .map(|version| version.entry.modified);
-        let options = HistoryOptions {
-            before,
-            ..options.clone()
-        };
-        let older = client.history(key.clone(), options).await?;
-        history.more = older.more && !older.versions.is_empty();
-        history.versions.extend(older.versions);
     }
-    Ok(history)
 }
 
 fn require_versions(key: &Key, history: sdk::History) -> Result<sdk::History, CommandError> {

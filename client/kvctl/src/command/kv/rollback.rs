@@ -205,7 +205,7 @@ impl Rollback {
             limit: 1,
             ..HistoryOptions::default()
         };
-        let history = client.history(self.key.clone(), one).await?;
+        let history = client.key_history(self.key.clone(), one).await?;
         if history.versions.is_empty() {
             return Err(CommandError::failed(format!(
                 "no versions of {} are kept; nothing was changed, `kvctl list` shows all keys",

@@ -76,7 +76,7 @@ impl Destroy {
             ..HistoryOptions::default()
         };
         // Who may destroy a secret may not be allowed to read.
-        let Ok(history) = client.history(self.key.clone(), options).await else {
+        let Ok(history) = client.key_history(self.key.clone(), options).await else {
             return Ok(());
         };
         if history

@@ -62,7 +62,7 @@ pub(crate) async fn number(client: &Client, key: &Key) -> usize {
         ..HistoryOptions::default()
     };
     let is_plain = |version: &&Version| !version.deleted && !version.entry.is_secret();
-    match client.history(key.clone(), options).await {
+    match client.key_history(key.clone(), options).await {
         Ok(history) => history.versions.iter().filter(is_plain).count(),
         Err(_) => 0,
     }

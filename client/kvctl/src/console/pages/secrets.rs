@@ -73,7 +73,7 @@ pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
         before: request.revision("before")?,
         values,
     };
-    let history = console.client.history(key.clone(), options).await?;
+    let history = console.client.key_history(key.clone(), options).await?;
     let secret = history
         .versions
         .iter()

@@ -162,7 +162,7 @@ pub(crate) async fn replaced(
         before: Revision::new(proposed.replaces + 1),
         values: true,
     };
-    let history = client.history(key.clone(), options).await?;
+    let history = client.key_history(key.clone(), options).await?;
     let version = history.versions.into_iter().next();
     Ok(version.and_then(|version| version.entry.value))
 }

@@ -39,7 +39,7 @@ pub(in crate::console::pages) async fn show(console: &Console, request: &Request
         values: may_read,
     };
     // The value is still useful while a node rebuilds its history.
-    let history = match client.history(key.clone(), options).await {
+    let history = match client.key_history(key.clone(), options).await {
         Ok(versions) => history::section(&key, &versions, revision, may_edit),
         Err(error) => Tone::Warning.message(error),
     };

@@ -102,7 +102,12 @@ pub(super) async fn version(
         before: Revision::new(revision.saturating_add(1)),
         values: true,
     };
-    match client.history(key.clone(), options).await?.versions.pop() {
+    match client
+        .key_history(key.clone(), options)
+        .await?
+        .versions
+        .pop()
+    {
         Some(mut version) if version.entry.modified == revision => {
             version.entry.value.take_if(|_| version.deleted);
             Ok(version.entry)
