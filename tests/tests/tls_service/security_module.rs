@@ -207,3 +207,58 @@ async fn a_p384_key_signs_for_tls_1_3_in_the_token_that_its_address_describes() 
         .await
         .unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs SoftHSM"]
+async fn every_kind_of_key_in_a_module_signs_for_a_certificate_that_rustls_cannot_parse() {
+    let cluster = Cluster::of(1).await.unwrap();
+    let context = cluster.context_file();
+    for kind in [
+        "rsa:2048",
+        "ec -pkeyopt group:P-256",
+        "ec -pkeyopt group:P-384",
+        "ec -pkeyopt group:P-521",
+        "ed25519",
+    ] {
+        let folder = tempfile::tempdir().unwrap();
+        let folder = folder.path();
+        let openssl = |line: &str| {
+            succeed(
+                Command::new("openssl")
+                    .args(line.split(' '))
+                    .current_dir(folder),
+            )
+        };
+        let rare = "-addext certificatePolicies=critical,1.2.3.4";
+        openssl(&format!(
+            "req -x509 -newkey {kind} -nodes -keyout web.key -out web.crt -subj /CN=web {rare}"
+        ))
+        .unwrap();
+        let token = SoftHsm::new(folder, &folder.join("web.key"));
+        let file = folder.join("web.crt");
+        let import = [
+            "certificate",
+            "import",
+            "web",
+            "--file",
+            file.to_str().unwrap(),
+            "--key-uri",
+            KEY_URI,
+        ];
+        kvctl(&context, &import).await.success();
+
+        let address = format!("127.0.0.1:{}", ports::free::<1>()[0]);
+        let mut service = Command::new(binaries::example("tls_service"));
+        service
+            .env("HOLDFAST_CONTEXT", &context)
+            .env("SOFTHSM2_CONF", &token.settings)
+            .env("PKCS11_LIBRARY", LIBRARY)
+            .env("PKCS11_PIN", PIN);
+        service.arg("web").arg(folder.join("cache")).arg(&address);
+        let _running = Process::spawn(&mut service, &folder.join("service.log")).unwrap();
+        let handshake = format!("s_client -tls1_3 -connect {address}");
+        wait::until_true(kind, TIMEOUT, || openssl(&handshake).is_ok())
+            .await
+            .unwrap();
+    }
+}
