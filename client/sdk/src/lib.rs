@@ -155,7 +155,7 @@ pub use client::Client;
 pub use config::{
     cache::StartPolicy,
     mirror::Mirror,
-    typed::{Config, ConfigBuilder, ConfigError, Place},
+    typed::{Config, ConfigBuilder, ConfigError, Form, Place, SaveError},
 };
 pub use context::{Context, ContextError};
 pub use coordination::{lease::Lease, lock::LockGuard};

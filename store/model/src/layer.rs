@@ -110,10 +110,14 @@ pub fn describes_import(key: &[u8]) -> bool {
 /// The role of the keys that describe an imported file. No service has it, so they are in no configuration.
 pub const IMPORT_ROLE: &str = "_import";
 
-/// Whether a key stands for a field that `put_config` has saved without content.
+/// Whether a key stands for a field, or for all settings, that were saved without content.
 pub fn marks_empty(key: &[u8]) -> bool {
-    has_role(key, EMPTY_ROLE)
+    has_role(key, EMPTY_ROLE) || key.ends_with(NO_SETTINGS.as_bytes())
 }
+
+/// The name of the key that tells settings without fields from a prefix that was deleted. No service has its role, and schemas
+/// skip its field, so no release takes it for a setting.
+pub const NO_SETTINGS: &str = "_rollout@role:_none";
 
 /// That key. It lies within the field, so whoever deletes the field's folder also deletes it.
 pub fn empty_mark(field: &str) -> String {

@@ -8,7 +8,9 @@ mod fallback;
 #[cfg(feature = "formats")]
 mod file;
 mod follower;
+mod form;
 mod health;
+mod keys;
 mod layers;
 mod loader;
 pub(crate) mod memory;
@@ -22,6 +24,7 @@ mod unused;
 pub use self::{
     error::{ConfigError, FieldError},
     explain::{ConfigLayers, LayerEntry},
+    form::{Form, SaveError, Saved},
     layers::{Chosen, InvalidKey, Place},
     open::ConfigBuilder,
 };
@@ -77,6 +80,8 @@ use crate::{Layer, Mirror, Origin, Override, Reporter, config::cache::CacheStatu
 /// # Ok(()) }
 /// ```
 ///
+/// For an admin page, see [`Config::form`] and [`Config::save`].
+///
 /// In an emergency, a signed file on the service's host has priority over the store: see
 /// [`ConfigBuilder::override_file`].
 ///
@@ -100,6 +105,8 @@ pub struct Config<T> {
     shared: Arc<Shared<T>>,
     /// `None` without a cluster.
     live: Option<Arc<Live>>,
+    /// `None` if it is fixed, or comes from a file.
+    editor: Option<Arc<form::Editor<T>>>,
 }
 
 /// A short-lived borrow of the configuration. To keep it, use [`Config::load_full`].
@@ -134,6 +141,8 @@ pub struct ConfigStatus {
     pub override_in_use: Option<Arc<Override>>,
     /// Why an existing override is not in use.
     pub override_problem: Option<String>,
+    /// The keys that fill a [`Secret`](crate::Secret) field although they are stored as plaintext. The service works with them.
+    pub plain_secrets: Vec<Key>,
 }
 
 /// A rejected state of the prefix.
@@ -192,6 +201,8 @@ struct Loaded<T> {
     revision: u64,
     /// The keys of the secrets that the value contains.
     secrets: BTreeSet<Key>,
+    /// The keys that fill fields for secrets although they are not encrypted.
+    plain_secrets: BTreeSet<Key>,
     /// By field name, with the parts joined with `/`.
     sources: BTreeMap<String, Explanation>,
     /// The fields among them that lower layers have for another variant.
@@ -216,11 +227,13 @@ impl<T> Config<T> {
                 value: Arc::new(value),
                 revision: 0,
                 secrets: BTreeSet::new(),
+                plain_secrets: BTreeSet::new(),
                 sources: BTreeMap::new(),
                 unused: BTreeSet::new(),
                 active_override: None,
             })),
             live: None,
+            editor: None,
         }
     }
 
@@ -271,6 +284,7 @@ impl<T> Config<T> {
             pending: (pending != 0).then_some(pending),
             override_in_use: loaded.active_override.clone(),
             override_problem: self.shared.override_problem.borrow().clone(),
+            plain_secrets: loaded.plain_secrets.iter().cloned().collect(),
             report_problem: reporter.and_then(|reporter| reporter.status().problem),
         }
     }
@@ -323,6 +337,7 @@ impl<T> Config<T> {
 
 impl<T> Shared<T> {
     fn new(first: Loaded<T>) -> Self {
+        warn_of_plain_secrets(first.plain_secrets.iter());
         Self {
             values: watch::Sender::new(Arc::clone(&first.value)),
             processed: watch::Sender::new(first.revision),
@@ -390,6 +405,11 @@ impl<T> Shared<T> {
 
     fn swap(&self, loaded: Loaded<T>) {
         let active_override = loaded.active_override.clone();
+        warn_of_plain_secrets(
+            loaded
+                .plain_secrets
+                .difference(&self.loaded.load().plain_secrets),
+        );
         let before = self.loaded.swap(Arc::new(loaded));
         match active_override {
             active_override if before.active_override == active_override => {}
@@ -435,6 +455,12 @@ impl<T> Shared<T> {
     }
 }
 
+fn warn_of_plain_secrets<'a>(keys: impl Iterator<Item = &'a Key>) {
+    for key in keys {
+        tracing::warn!(%key, "a secret of the settings is stored as plaintext; save a new value for it as a secret");
+    }
+}
+
 impl<T> Deref for ConfigRead<T> {
     type Target = T;
 
@@ -455,6 +481,7 @@ impl<T> Clone for Config<T> {
         Self {
             shared: Arc::clone(&self.shared),
             live: self.live.clone(),
+            editor: self.editor.clone(),
         }
     }
 }

@@ -2,10 +2,10 @@
 
 mod nulls;
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Instant};
 
 use holdfast_model::{
-    layer::{empty_mark, marks_empty},
+    layer::{NO_SETTINGS, empty_mark, marks_empty},
     rollout::INSTANCES_FIELD,
 };
 use holdfast_proto::{Key, KeyRange, Value, name};
@@ -14,8 +14,8 @@ use serde_json::{Map, Value as Json};
 
 use self::nulls::NotNone;
 use crate::{
-    Client, FieldError, Operation, RangeOptions, ReadError, Transacted, Transaction, WriteError,
-    config::typed::read_value,
+    Client, Condition, FieldError, Operation, Page, RangeOptions, ReadError, Reason, Relation,
+    Target, Transacted, Transaction, WriteError, config::typed::read_value,
 };
 
 /// Why a typed read failed.
@@ -59,7 +59,10 @@ impl Client {
     }
 
     /// Writes the fields of a structure to the keys below a prefix, in one transaction: what a [`Config`](crate::Config) of
-    /// the same type reads. **Other keys below the prefix are deleted**, except secrets and the overrides of nodes and roles.
+    /// the same type reads. **Other keys below the prefix are deleted**, except secrets, leased keys and the overrides of
+    /// nodes and roles. Of two calls at once, the later one replaces the other as a whole.
+    ///
+    /// **Every value is stored as plaintext.** For settings with secrets, use [`Config::save`](crate::Config::save).
     ///
     /// `None` is an absent key. A value that would read back as another one, such as `Some(None)` or NaN, is refused.
     ///
@@ -81,28 +84,70 @@ impl Client {
     ) -> Result<Transacted, WriteError> {
         let prefix = prefix.into();
         let fields = fields(&prefix, config).map_err(invalid)?;
-        let range = KeyRange::prefix(prefix.clone());
-        let existing = self.range_all(range, RangeOptions::default()).await;
-        let existing = existing.map_err(WriteError::before_writing)?;
-        let secrets = existing.entries.iter().filter(|entry| entry.is_secret());
-        let secrets = secrets.filter_map(|entry| entry.key.as_str());
-        for secret in secrets.filter(|key| !key.contains('@')) {
-            check_no_value_above(secret, &fields).map_err(invalid)?;
-        }
-        let mut transaction = Transaction::new();
-        for entry in &existing.entries {
-            let key = entry.key.as_bytes();
-            let is_override = key.contains(&b'@') && !marks_empty(key);
-            let is_kept = entry.is_secret() || is_override;
-            if !is_kept && !fields.contains_key(&entry.key) {
-                transaction = transaction.then(Operation::delete(&entry.key));
+        let names = serde_json::to_value(config).unwrap_or_default();
+        let deadline = Instant::now() + self.timeout();
+        while Instant::now() < deadline {
+            let range = KeyRange::prefix(prefix.clone());
+            let existing = self.range_all(range, RangeOptions::default()).await;
+            let existing = existing.map_err(WriteError::before_writing)?;
+            let transaction = replacement(&prefix, &existing, &fields, &names).map_err(invalid)?;
+            let transacted = self.transact(transaction, "").await?;
+            if transacted.succeeded {
+                return Ok(transacted);
             }
         }
-        for (key, value) in &fields {
-            transaction = transaction.then(Operation::put(key, value.clone()));
-        }
-        self.transact(transaction, "").await
+        Err(too_busy(&prefix))
     }
+}
+
+/// Holds unless a key was created below a prefix after a revision. Conditions on the known keys must cover their changes.
+pub(super) fn no_new_keys(prefix: &str, revision: u64) -> Condition {
+    let range = KeyRange::prefix(prefix.to_owned());
+    Condition::new(range, Relation::Less, Target::Created(revision + 1))
+}
+
+/// The error if that condition has failed until the deadline.
+pub(super) fn too_busy(prefix: &str) -> WriteError {
+    WriteError::Refused {
+        reason: Reason::Conflict,
+        message: format!("other programs keep creating keys below {prefix}; try again"),
+    }
+}
+
+/// The transaction that turns the existing keys into these fields. `names` has the fields of the type, also those without a key.
+fn replacement(
+    prefix: &str,
+    existing: &Page,
+    fields: &BTreeMap<Key, Value>,
+    names: &Json,
+) -> Result<Transaction, String> {
+    let mut transaction = Transaction::new().when(no_new_keys(prefix, existing.revision));
+    for entry in &existing.entries {
+        let name = String::from_utf8_lossy(&entry.key.as_bytes()[prefix.len()..]);
+        let is_override = name.contains('@') && !marks_empty(name.as_bytes());
+        if entry.is_secret() && !is_override {
+            check_no_value_above(&format!("{prefix}{name}"), fields)?;
+        }
+        let is_kept = entry.is_secret() || is_override || entry.lease.is_some();
+        if is_kept || fields.contains_key(&entry.key) {
+            continue;
+        }
+        let top = name::decode_or_keep(name.split('/').next().unwrap_or_default());
+        let is_own = names.get(top).is_some() || name == NO_SETTINGS;
+        if !is_own && prefix.ends_with(char::is_alphanumeric) {
+            return Err(format!(
+                "{} would be deleted, but it is no field of these settings; if the prefix lacks its slash, write \"{prefix}/\"",
+                entry.key
+            ));
+        }
+        transaction = transaction
+            .when(Condition::modified_at(&entry.key, entry.modified))
+            .then(Operation::delete(&entry.key));
+    }
+    for (key, value) in fields {
+        transaction = transaction.then(Operation::put(key, value.clone()));
+    }
+    Ok(transaction)
 }
 
 fn invalid(message: impl Into<String>) -> WriteError {
@@ -138,7 +183,33 @@ pub(super) fn fields(
             NotNone::Unit => fields.insert(empty_key(&key)?, Value::Json("null".to_owned())),
         };
     }
+    if fields.is_empty() {
+        let mark = parse(&format!("{prefix}{NO_SETTINGS}"))?;
+        fields.insert(mark, Value::Json("{}".to_owned()));
+    }
     Ok(fields)
+}
+
+/// The value of a key that holds this JSON as a whole.
+pub(super) fn leaf_value(json: &Json) -> Value {
+    match json {
+        Json::Bool(flag) => (*flag).into(),
+        Json::String(text) => text.into(),
+        Json::Number(number) => match (number.as_i64(), number.as_f64()) {
+            (Some(number), _) => number.into(),
+            (_, Some(float)) if number.is_f64() => float.into(),
+            // As text, an untagged enum could take it for another variant.
+            _ => Value::Json(number.to_string()),
+        },
+        Json::Array(items) => {
+            let texts = items.iter().map(|item| item.as_str().map(str::to_owned));
+            match texts.collect() {
+                Some(texts) => Value::List(texts),
+                None => Value::Json(json.to_string()),
+            }
+        }
+        Json::Null | Json::Object(_) => Value::Json(json.to_string()),
+    }
 }
 
 /// No service could read a value beside a key below it.
@@ -183,21 +254,7 @@ fn add(
                 add(&format!("{key}/"), below, fields)?;
                 continue;
             }
-            Json::Bool(flag) => (*flag).into(),
-            Json::String(text) => text.into(),
-            Json::Number(number) => match (number.as_i64(), number.as_f64()) {
-                (Some(number), _) => number.into(),
-                (_, Some(float)) if number.is_f64() => float.into(),
-                // As text, an untagged enum could take it for another variant.
-                _ => Value::Json(number.to_string()),
-            },
-            Json::Array(items) => {
-                let texts = items.iter().map(|item| item.as_str().map(str::to_owned));
-                match texts.collect() {
-                    Some(texts) => Value::List(texts),
-                    None => Value::Json(json.to_string()),
-                }
-            }
+            leaf => leaf_value(leaf),
         };
         fields.insert(parse(&key)?, value);
     }

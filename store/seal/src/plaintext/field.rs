@@ -4,13 +4,9 @@
 //! buffer is not wiped, and any `String` could read from it. So a deserializer passes only a [`Reference`], which no
 //! other type resolves.
 
-use std::{
-    any::type_name,
-    cell::RefCell,
-    collections::{BTreeMap, BTreeSet},
-    fmt, iter,
-    marker::PhantomData,
-};
+mod scope;
+
+use std::{any::type_name, fmt, iter, marker::PhantomData};
 
 use serde::de::{
     Deserialize, Deserializer, Error, MapAccess, SeqAccess, Unexpected, Visitor,
@@ -19,33 +15,30 @@ use serde::de::{
 use serde_json::Value as Json;
 use zeroize::Zeroize;
 
+pub use self::scope::{Observed, lend, observing, resolving};
 use super::{
     Secret,
     reader::{Mismatch, PlaintextReader},
 };
 use crate::SecretType;
 
-/// Runs `read`, in which references to these secrets can be resolved. Also returns the names that fields have asked for,
-/// including those without a secret.
-pub fn resolving<R>(
-    secrets: BTreeMap<String, Secret>,
-    read: impl FnOnce() -> R,
-) -> (R, BTreeSet<String>) {
-    let requested = BTreeSet::new();
-    let _outer = RestoreScope(SCOPE.replace(Some(Scope { secrets, requested })));
-    let result = read();
-    (result, SCOPE.take().unwrap_or_default().requested)
-}
-
 /// Stands for the secret of a name. Pass it to [`Visitor::visit_newtype_struct`].
 ///
 /// It appears as a newtype, so no stored value can imitate it.
-pub struct Reference<'a, E>(&'a str, PhantomData<E>);
+pub struct Reference<'a, E> {
+    name: &'a str,
+    newtypes: usize,
+    error: PhantomData<E>,
+}
 
 impl<'a, E> Reference<'a, E> {
     /// `name` is a key of the map of [`resolving`].
     pub fn new(name: &'a str) -> Self {
-        Self(name, PhantomData)
+        Self {
+            name,
+            newtypes: NEWTYPES,
+            error: PhantomData,
+        }
     }
 }
 
@@ -53,7 +46,13 @@ impl<'de, E: Error> Deserializer<'de> for Reference<'_, E> {
     type Error = E;
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, E> {
-        visitor.visit_newtype_struct(MapDeserializer::new(iter::once((SECRET_NEWTYPE, self.0))))
+        match self.newtypes.checked_sub(1) {
+            Some(newtypes) => visitor.visit_newtype_struct(Self { newtypes, ..self }),
+            None => visitor.visit_map(MapDeserializer::new(iter::once((
+                SECRET_NEWTYPE,
+                self.name,
+            )))),
+        }
     }
 
     serde::forward_to_deserialize_any! {
@@ -80,7 +79,7 @@ impl<'de, T: Deserialize<'de>> Visitor<'de> for Field<T> {
     }
 
     fn visit_newtype_struct<D: Deserializer<'de>>(self, content: D) -> Result<T, D::Error> {
-        if SCOPE.with_borrow(Option::is_some) {
+        if scope::is_open() {
             content.deserialize_any(ReferenceOrValue(PhantomData))
         } else {
             T::deserialize(content)
@@ -89,7 +88,7 @@ impl<'de, T: Deserialize<'de>> Visitor<'de> for Field<T> {
 
     /// For a deserializer that knows that the content is no reference.
     fn visit_some<D: Deserializer<'de>>(self, content: D) -> Result<T, D::Error> {
-        T::deserialize(content)
+        T::deserialize(content).inspect(|_| scope::note_plain(None))
     }
 }
 
@@ -122,6 +121,17 @@ impl<'de, T: Deserialize<'de>> ReferenceOrValue<T> {
             ))
         })
     }
+
+    /// A file cannot tell a password of digits from a number, so the field may also take the text of the value.
+    fn read_word<E: Error>(word: Json) -> Result<T, E> {
+        let text = word.to_string();
+        let value = Self::read(word).or_else(|_: E| Self::read(PlaintextReader(text.as_bytes())));
+        value.inspect(|_| scope::note_plain(Some(text.as_bytes())))
+    }
+
+    fn read_without_text<E: Error>(content: impl Deserializer<'de>) -> Result<T, E> {
+        Self::read(content).inspect(|_| scope::note_plain(None))
+    }
 }
 
 impl<'de, T: Deserialize<'de>> Visitor<'de> for ReferenceOrValue<T> {
@@ -132,16 +142,17 @@ impl<'de, T: Deserialize<'de>> Visitor<'de> for ReferenceOrValue<T> {
     }
 
     fn visit_newtype_struct<D: Deserializer<'de>>(self, reference: D) -> Result<T, D::Error> {
-        let name = BTreeMap::<String, String>::deserialize(reference)?
-            .remove(SECRET_NEWTYPE)
-            .unwrap_or_default();
-        let secret = SCOPE.with_borrow_mut(|scope| scope.as_mut()?.request(name.clone()));
+        let name = reference.deserialize_any(Name)?;
+        let secret = scope::request(&name);
         let secret = secret.ok_or_else(|| D::Error::custom("the secret was not revealed"))?;
-        if let Some(value) = Self::read_typed(&secret) {
-            return Ok(value);
-        }
-        Self::read(PlaintextReader(secret.expose()))
-            .map_err(|error: D::Error| D::Error::custom(format!("{error}; write {name} again")))
+        let value = match Self::read_typed(&secret) {
+            Some(value) => value,
+            None => Self::read(PlaintextReader(secret.expose())).map_err(|error: D::Error| {
+                D::Error::custom(format!("{error}; write {name} again"))
+            })?,
+        };
+        scope::note_accepted(name);
+        Ok(value)
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<T, E> {
@@ -152,66 +163,61 @@ impl<'de, T: Deserialize<'de>> Visitor<'de> for ReferenceOrValue<T> {
         if bytes.starts_with(PLACEHOLDER) {
             return Err(E::invalid_type(Unexpected::Bytes(bytes), &self));
         }
-        Self::read(PlaintextReader(bytes))
+        Self::read(PlaintextReader(bytes)).inspect(|_| scope::note_plain(Some(bytes)))
     }
 
     fn visit_bool<E: Error>(self, flag: bool) -> Result<T, E> {
-        Self::read(Json::from(flag)).or_else(|_: E| self.visit_str(&flag.to_string()))
+        Self::read_word(flag.into())
     }
 
     fn visit_i64<E: Error>(self, number: i64) -> Result<T, E> {
-        // A file cannot tell a password of digits from a number.
-        Self::read(Json::from(number)).or_else(|_: E| self.visit_str(&number.to_string()))
+        Self::read_word(number.into())
     }
 
     fn visit_u64<E: Error>(self, number: u64) -> Result<T, E> {
-        Self::read(Json::from(number)).or_else(|_: E| self.visit_str(&number.to_string()))
+        Self::read_word(number.into())
     }
 
     fn visit_f64<E: Error>(self, number: f64) -> Result<T, E> {
-        Self::read(Json::from(number))
+        Self::read_without_text(Json::from(number))
     }
 
     fn visit_unit<E: Error>(self) -> Result<T, E> {
-        Self::read(Json::Null)
+        Self::read_without_text(Json::Null)
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, items: A) -> Result<T, A::Error> {
-        Self::read(SeqAccessDeserializer::new(items))
+        Self::read_without_text(SeqAccessDeserializer::new(items))
     }
 
     fn visit_map<A: MapAccess<'de>>(self, fields: A) -> Result<T, A::Error> {
-        Self::read(MapAccessDeserializer::new(fields))
+        Self::read_without_text(MapAccessDeserializer::new(fields))
     }
 }
 
-#[derive(Default)]
-struct Scope {
-    secrets: BTreeMap<String, Secret>,
-    requested: BTreeSet<String>,
-}
+/// Reads the name from a [`Reference`], below the newtypes that are left.
+struct Name;
 
-impl Scope {
-    fn request(&mut self, name: String) -> Option<Secret> {
-        let secret = self.secrets.get(&name).cloned();
-        self.requested.insert(name);
-        secret
+impl<'de> Visitor<'de> for Name {
+    type Value = String;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a secret")
+    }
+
+    fn visit_newtype_struct<D: Deserializer<'de>>(self, rest: D) -> Result<String, D::Error> {
+        rest.deserialize_any(self)
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut entry: A) -> Result<String, A::Error> {
+        let entry = entry.next_entry::<String, String>()?;
+        let name = entry.filter(|(marker, _)| marker == SECRET_NEWTYPE);
+        Ok(name.map(|(_, name)| name).unwrap_or_default())
     }
 }
 
-/// Drops the secrets also if a field's type panics.
-struct RestoreScope(Option<Scope>);
-
-impl Drop for RestoreScope {
-    fn drop(&mut self) {
-        SCOPE.set(self.0.take());
-    }
-}
-
-thread_local! {
-    /// Serde passes no state through its buffer.
-    static SCOPE: RefCell<Option<Scope>> = const { RefCell::new(None) };
-}
+/// Serde's buffer spends one on each newtype around the field, such as `struct Password(Secret<String>)`.
+const NEWTYPES: usize = 8;
 
 /// The newtype name by which a deserializer recognises a field for a secret.
 pub const SECRET_NEWTYPE: &str = "$holdfast::Secret";

@@ -47,10 +47,15 @@ async fn a_panic_rejects_the_change_without_its_message() {
         let written = client.put("pool/workers", workers).await.unwrap();
         assert_eq!(&rejection(written.revision.get()).await, expected);
     }
-    for (password, expected) in [("hunter2", &panicked), ("better", &None)] {
-        let written = client.secrets().put("pool/password", password).await;
-        assert_eq!(&rejection(written.unwrap().revision.get()).await, expected);
-    }
+    let secrets = client.secrets();
+    let written = secrets.put("pool/password", "hunter2").await.unwrap();
+    let error = rejection(written.revision.get()).await.unwrap().to_string();
+    assert!(
+        error.starts_with("password: the program has panicked"),
+        "{error}"
+    );
+    let written = secrets.put("pool/password", "better").await.unwrap();
+    assert_eq!(rejection(written.revision.get()).await, None);
     assert_eq!(config.load().workers, 2);
     assert_eq!(config.load().password.as_ref().unwrap().expose(), "better");
 }

@@ -11,6 +11,8 @@
 //! | a field under two names | the layers are merged | [`aliases`] |
 //!
 //! What a type accepts and uses is never changed. Each field is adapted once and by itself, so a map takes linear time.
+//!
+//! Further trials on the adapted settings show what the type does with each value: see [`usage`].
 
 mod aliases;
 mod blame;
@@ -18,7 +20,9 @@ mod complaint;
 mod forms;
 mod parts;
 mod reader;
+mod refused_secret;
 mod trials;
+mod usage;
 mod variants;
 mod walk;
 mod window;
@@ -30,8 +34,10 @@ use std::{
 };
 
 use holdfast_model::setting::Setting;
+use holdfast_seal::field::observing;
 use serde::{Deserialize, de::DeserializeOwned};
 
+pub(super) use self::usage::{Inquiry, Usage};
 use self::{
     complaint::Complaint,
     reader::Reader,
@@ -39,7 +45,7 @@ use self::{
     walk::Walked,
 };
 use super::error::FieldError;
-use crate::{Entry, Value};
+use crate::{Entry, Value, user_code::catch_panic};
 
 pub(super) type Node = Setting<State>;
 
@@ -59,6 +65,12 @@ pub(super) struct State {
     pub(super) is_unused: bool,
     /// Set when it has been adapted to its type.
     outcome: Option<Result<(), FieldError>>,
+    /// A field for a secret has taken a plain value from it, or from its buffered parts, in some attempt.
+    may_feed_secret: bool,
+    /// What [`survey`] has yet to find out about it.
+    inquiry: Option<Inquiry>,
+    /// What [`survey`] has found. It counts only below groups and lists that the type reads.
+    pub(super) usage: Usage,
 }
 
 /// Identifies a node while its position changes.
@@ -77,6 +89,17 @@ pub(super) fn read<T: DeserializeOwned>(settings: &mut Node) -> Result<T, FieldE
     read_part(settings, false)
 }
 
+/// Finds out the [`Usage`] of settings that were [`read`] before, with or without success.
+pub(super) fn survey<T: DeserializeOwned>(settings: &mut Node, inquiry: Inquiry) {
+    usage::ask(settings, inquiry);
+    drop(read::<T>(settings));
+}
+
+/// `false`: no field for a secret has taken a plain value when these settings were read.
+pub(super) fn may_feed_secret(node: &Node) -> bool {
+    node.state.may_feed_secret || node.content.parts().iter().any(may_feed_secret)
+}
+
 /// Deserializes a single value.
 pub(super) fn read_leaf<T: DeserializeOwned>(entry: &Entry) -> Result<T, FieldError> {
     match &entry.value {
@@ -92,21 +115,38 @@ pub(super) fn read_leaf<T: DeserializeOwned>(entry: &Entry) -> Result<T, FieldEr
 fn read_part<'de, T: Deserialize<'de>>(node: &mut Node, in_secret: bool) -> Result<T, FieldError> {
     let mut value = None;
     adapt_once(node, &mut |node| {
-        value = Some(Reader { node, in_secret }.offer(PhantomData)?);
+        let read = catch_panic(|| Reader { node, in_secret }.offer(PhantomData));
+        value = Some(read.unwrap_or_else(|_| Err(panicked()))?);
         Ok(())
     })?;
     Ok(value.expect("the last attempt has succeeded"))
+}
+
+/// The panic's message may quote a secret.
+fn panicked() -> FieldError {
+    Complaint::Other.note();
+    FieldError::new("the program has panicked while it read this value; correct the value")
 }
 
 fn adapt_once(node: &mut Node, attempt: Attempt<'_>) -> Result<(), FieldError> {
     // The trials of the group above hide only what serde buffers.
     let was_hidden = mem::take(&mut node.state.is_hidden);
     node.state.is_buffered = false;
-    let outcome = match node.state.outcome.take() {
-        Some(Err(error)) => Err(error),
-        Some(Ok(())) => Trials::new(node, attempt).run().result,
-        None => adapt(&mut Trials::new(node, attempt)),
-    };
+    let (known, inquiry) = (node.state.outcome.take(), node.state.inquiry.take());
+    let (outcome, observed) = observing(|| {
+        let trials = &mut Trials::new(node, attempt);
+        let outcome = match known {
+            Some(Err(error)) => Err(error),
+            Some(Ok(())) => trials.run().result,
+            None => adapt(trials),
+        };
+        let Some(inquiry) = inquiry else {
+            return outcome;
+        };
+        usage::find(trials, inquiry);
+        outcome.and_then(|()| trials.run().result)
+    });
+    node.state.may_feed_secret |= !observed.plain.is_empty();
     node.state.is_hidden = was_hidden;
     node.state.outcome = Some(outcome.clone());
     outcome.inspect_err(|_| Complaint::Part(node.state.id).note())
@@ -125,6 +165,7 @@ fn adapt(trials: &mut Trials<'_>) -> Result<(), FieldError> {
         }
     };
     variants::mark_unused(trials);
+    refused_secret::check(trials)?;
     let result = trials.run().result;
     result.map_err(|error| failure.unwrap_or(error))
 }

@@ -45,10 +45,8 @@ pub enum ConfigError {
     /// The validator rejected the configuration.
     #[error("the validator rejected it: {0}")]
     Invalid(String),
-    /// The validator or a `Deserialize` of the type has panicked. The panic's message may quote a secret, and is left out.
-    #[error(
-        "the program has panicked while it read or checked these settings; correct the latest change"
-    )]
+    /// The validator has panicked. The panic's message may quote a secret, and is left out.
+    #[error("the program has panicked while it checked these settings; correct the latest change")]
     Panicked,
     /// A secret was not revealed.
     #[error("the secret {key} is not available: {why}")]
@@ -208,6 +206,10 @@ impl FieldError {
             lacks_found: true,
             ..Self::new(format!("expected {expected}"))
         }
+    }
+
+    pub(super) fn secret_for_plain_field() -> Self {
+        Self::new("a secret is stored for a field that is not secret; use the type `Secret`")
     }
 
     pub(super) fn missing() -> Self {

@@ -61,7 +61,11 @@ pub(super) fn open<T: DeserializeOwned + Send + Sync + 'static>(
         .name("holdfast-file".to_owned())
         .spawn(move || follower.run(&config))
         .map_err(|error| unusable(&path, error))?;
-    Ok(Config { shared, live: None })
+    Ok(Config {
+        shared,
+        live: None,
+        editor: None,
+    })
 }
 
 struct FileFollower<T> {
@@ -132,7 +136,11 @@ impl<T: DeserializeOwned> FileFollower<T> {
             .build(&view, &SecretSnapshot::new(Secrets::default()), None)
         {
             Err(ConfigError::Empty { .. }) => Err(unusable(path, "it has no settings; add some")),
-            built => built,
+            // A file cannot hold its secrets otherwise.
+            built => built.map(|loaded| Loaded {
+                plain_secrets: Default::default(),
+                ..loaded
+            }),
         }
     }
 }

@@ -22,7 +22,7 @@ use crate::{
 
 /// The task that builds a configuration from each state of the mirror.
 pub(super) struct Follower<T> {
-    pub(super) loader: ConfigLoader<T>,
+    pub(super) loader: Arc<ConfigLoader<T>>,
     pub(super) changes: ChangeReceiver,
     pub(super) mirror: Mirror,
     pub(super) shared: Arc<Shared<T>>,

@@ -8,21 +8,25 @@ use std::{
     },
 };
 
-use holdfast_model::{layer::split_name, setting::Clash};
+use holdfast_model::{
+    layer::{marks_empty, split_name},
+    setting::{Clash, Origin},
+};
 use holdfast_proto::{Key, name::decode_or_keep};
+use holdfast_seal::field::resolving;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value as Json};
 
 use super::{
     ConfigError, Loaded,
-    deserialize::{self, Node},
+    deserialize::{self, Inquiry, Node, Usage},
     layers::{Chosen, InvalidKey, Place},
     open::Validator,
     sources::Sources,
     unused,
 };
 use crate::{
-    Entry, MirrorView, Override, client::SecretFilter, config::mirror::SecretSnapshot,
+    Entry, MirrorView, Override, Secret, client::SecretFilter, config::mirror::SecretSnapshot,
     user_code::catch_panic,
 };
 
@@ -34,6 +38,16 @@ pub(super) struct ConfigLoader<T> {
     pub(super) validator: Validator<T>,
     /// Whether a prefix without keys is valid. Ends with the first state that has keys.
     pub(super) accepts_empty: AtomicBool,
+}
+
+/// Settings whose nodes have their [`Usage`].
+pub(super) struct Surveyed {
+    pub(super) settings: Node,
+    pub(super) chosen: BTreeMap<String, Chosen>,
+    /// The keys that have no place in the settings, because their names are invalid or taken.
+    pub(super) strays: Vec<Key>,
+    /// Whether the type can read them.
+    pub(super) fits: bool,
 }
 
 impl<T: DeserializeOwned> ConfigLoader<T> {
@@ -49,26 +63,51 @@ impl<T: DeserializeOwned> ConfigLoader<T> {
                 prefix: self.prefix.clone(),
             });
         }
-        let chosen = self.choose(view)?;
-        let overlay = active_override.map(|it| with_decoded_names(it.tree()));
-        let keys = self.place.ranked(&chosen);
-        let (mut settings, clashes) =
-            Node::of_layers(self.defaults.as_ref(), keys, overlay.as_ref());
-        if let Some(clash) = clashes.first() {
-            return Err(clash_error(clash, &chosen));
-        }
-        let (value, secrets) = catch_panic(|| read(&mut settings, &chosen, secrets))??;
-        catch_panic(|| (self.validator)(&value))?.map_err(ConfigError::Invalid)?;
+        let loaded = self.build_at(&self.place, view, secrets, active_override)?;
         self.record_used(view);
-        let sources = Sources::of(&settings, &chosen, active_override.map(Arc::as_ref));
-        Ok(Loaded {
-            value: Arc::new(value),
-            revision: view.revision(),
-            secrets,
-            sources: sources.fields,
-            unused: sources.unused,
-            active_override: active_override.cloned(),
-        })
+        Ok(loaded)
+    }
+
+    /// Fails if a service at this place would reject a state that has keys.
+    pub(super) fn check(
+        &self,
+        place: &Place,
+        view: &MirrorView,
+        secrets: &SecretSnapshot,
+    ) -> Result<(), ConfigError> {
+        self.build_at(place, view, secrets, None).map(drop)
+    }
+
+    /// Finds out what the type does with each value of a state, also of one that it rejects.
+    pub(super) fn survey(
+        &self,
+        place: &Place,
+        view: &MirrorView,
+        secrets: &SecretSnapshot,
+    ) -> Surveyed {
+        let (chosen, invalid) = self.choose(place, view);
+        let (mut settings, clashes) =
+            Node::of_layers(self.defaults.as_ref(), place.ranked(&chosen), None);
+        let (fits, _) = resolving(revealed(&chosen, secrets), || {
+            let fits = deserialize::read::<T>(&mut settings).is_ok();
+            deserialize::survey::<T>(&mut settings, Inquiry::All);
+            fits
+        });
+        let displaced = clashes.iter().map(|clash| {
+            let (Clash::Below(field, _) | Clash::Spelling(field, _)) = clash;
+            chosen[&**field].entry.key.clone()
+        });
+        let strays = invalid
+            .into_iter()
+            .map(|it| it.key)
+            .chain(displaced)
+            .collect();
+        Surveyed {
+            settings,
+            chosen,
+            strays,
+            fits,
+        }
     }
 
     /// Once the service has had keys, their deletion does not return it to its defaults.
@@ -77,9 +116,9 @@ impl<T: DeserializeOwned> ConfigLoader<T> {
             .fetch_and(view.is_empty(), Ordering::Relaxed);
     }
 
-    /// Selects the secrets that this configuration may read: not those of other nodes, roles or fields.
-    pub(super) fn secret_filter(&self) -> SecretFilter {
-        let (prefix, selector) = (self.prefix.clone(), self.place.selector.clone());
+    /// Selects the secrets that a service at this place may read: not those of other nodes, roles or fields.
+    pub(super) fn secret_filter(&self, place: &Place) -> SecretFilter {
+        let (prefix, selector) = (self.prefix.clone(), place.selector.clone());
         let is_ignored: fn(&str) -> bool = unused::is_ignored::<T>;
         Arc::new(move |key| {
             split_name(name_of(key, &prefix)).is_ok_and(|(field, layer)| {
@@ -88,25 +127,66 @@ impl<T: DeserializeOwned> ConfigLoader<T> {
         })
     }
 
-    /// The entry of each field. Secrets that the type ignores are left out, whatever their names are.
-    fn choose(&self, view: &MirrorView) -> Result<BTreeMap<String, Chosen>, ConfigError> {
+    fn build_at(
+        &self,
+        place: &Place,
+        view: &MirrorView,
+        secrets: &SecretSnapshot,
+        active_override: Option<&Arc<Override>>,
+    ) -> Result<Loaded<T>, ConfigError> {
+        let (chosen, invalid) = self.choose(place, view);
+        if let Some(invalid) = invalid.into_iter().next() {
+            return Err(key_error(&self.prefix, invalid));
+        }
+        let overlay = active_override.map(|it| with_decoded_names(it.tree()));
+        let (mut settings, clashes) = Node::of_layers(
+            self.defaults.as_ref(),
+            place.ranked(&chosen),
+            overlay.as_ref(),
+        );
+        if let Some(clash) = clashes.first() {
+            return Err(clash_error(clash, &chosen));
+        }
+        let (value, used_secrets) = read(&mut settings, &chosen, secrets)?;
+        catch_panic(|| (self.validator)(&value))?.map_err(ConfigError::Invalid)?;
+        let sources = Sources::of(&settings, &chosen, active_override.map(Arc::as_ref));
+        let (sources, unused) = (sources.fields, sources.unused);
+        Ok(Loaded {
+            value: Arc::new(value),
+            revision: view.revision(),
+            secrets: used_secrets,
+            plain_secrets: plain_secrets::<T>(&mut settings, &chosen, secrets),
+            sources,
+            unused,
+            active_override: active_override.cloned(),
+        })
+    }
+
+    /// The entry of each field, and the keys that cannot be fields. Secrets that the type ignores are left out, whatever their
+    /// names are.
+    fn choose(
+        &self,
+        place: &Place,
+        view: &MirrorView,
+    ) -> (BTreeMap<String, Chosen>, Vec<InvalidKey>) {
         let counts = |entry: &Arc<Entry>| {
             let name = name_of(&entry.key, &self.prefix);
             let field = name.split_once('@').map_or(name, |(field, _)| field);
             !entry.is_secret() || !unused::is_ignored::<T>(field)
         };
-        let (mut chosen, mut invalid) = self.place.choose_valid(&self.prefix, view);
+        let (mut chosen, mut invalid) = place.choose_valid(&self.prefix, view);
         chosen.retain(|_, chosen| counts(&chosen.entry));
         invalid.retain(|invalid| view.get(invalid.key.as_bytes()).is_some_and(counts));
-        match invalid.into_iter().next() {
-            Some(InvalidKey { key, .. }) if lacks_slash(&self.prefix, &key) => {
-                Err(ConfigError::PrefixLacksSlash {
-                    prefix: self.prefix.clone(),
-                })
-            }
-            Some(InvalidKey { key, why }) => Err(ConfigError::Key { key, why }),
-            None => Ok(chosen),
-        }
+        (chosen, invalid)
+    }
+}
+
+fn key_error(prefix: &str, InvalidKey { key, why }: InvalidKey) -> ConfigError {
+    if lacks_slash(prefix, &key) {
+        let prefix = prefix.to_owned();
+        ConfigError::PrefixLacksSlash { prefix }
+    } else {
+        ConfigError::Key { key, why }
     }
 }
 
@@ -149,11 +229,7 @@ fn read<T: DeserializeOwned>(
     chosen: &BTreeMap<String, Chosen>,
     secrets: &SecretSnapshot,
 ) -> Result<(T, BTreeSet<Key>), ConfigError> {
-    let revealed = chosen
-        .iter()
-        .filter_map(|(field, chosen)| Some((field.clone(), secrets.get(&chosen.entry)?.clone())));
-    let (value, requested) =
-        holdfast_seal::field::resolving(revealed.collect(), || deserialize::read(settings));
+    let (value, requested) = resolving(revealed(chosen, secrets), || deserialize::read(settings));
     let mut used = BTreeSet::new();
     // Also after a success: an untagged enum takes a missing secret for another variant.
     for Chosen { entry, .. } in requested.iter().filter_map(|field| chosen.get(field)) {
@@ -168,4 +244,43 @@ fn read<T: DeserializeOwned>(
         used.insert(key);
     }
     Ok((value?, used))
+}
+
+/// The keys that fill fields for secrets although they are not encrypted, in settings that were read.
+fn plain_secrets<T: DeserializeOwned>(
+    settings: &mut Node,
+    chosen: &BTreeMap<String, Chosen>,
+    secrets: &SecretSnapshot,
+) -> BTreeSet<Key> {
+    fn add<'a>(node: &'a Node, in_secret: bool, fields: &mut Vec<&'a str>) {
+        let in_secret = in_secret || node.state.usage == Usage::Secret;
+        if in_secret && let Origin::Key(field) = &node.origin {
+            fields.push(field);
+        }
+        for part in node.content.parts() {
+            add(part, in_secret, fields);
+        }
+    }
+    if !deserialize::may_feed_secret(settings) {
+        return BTreeSet::new();
+    }
+    resolving(revealed(chosen, secrets), || {
+        deserialize::survey::<T>(settings, Inquiry::Secrets);
+    });
+    let mut fields = Vec::new();
+    add(settings, false, &mut fields);
+    let entries = fields.into_iter().map(|field| &chosen[field].entry);
+    let plain = entries.filter(|it| !it.is_secret() && !marks_empty(it.key.as_bytes()));
+    plain.map(|entry| entry.key.clone()).collect()
+}
+
+/// By their fields.
+fn revealed(
+    chosen: &BTreeMap<String, Chosen>,
+    secrets: &SecretSnapshot,
+) -> BTreeMap<String, Secret> {
+    let of_field = |(field, chosen): (&String, &Chosen)| {
+        Some((field.clone(), secrets.get(&chosen.entry)?.clone()))
+    };
+    chosen.iter().filter_map(of_field).collect()
 }

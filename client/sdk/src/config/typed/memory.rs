@@ -1,18 +1,18 @@
 //! Keys in memory as the source of configurations, for unit tests.
 
-use std::{collections::BTreeMap, fmt, sync::Arc};
+use std::{fmt, sync::Arc};
 
-use bytes::Bytes;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 
 use super::{
-    Config, ConfigBuilder, ConfigError, Loaded, Shared, loader::ConfigLoader, open::Source,
+    Config, ConfigBuilder, ConfigError, Loaded, Shared,
+    form::{Editor, Store},
+    keys::{Keys, Write},
+    loader::ConfigLoader,
+    open::Source,
 };
-use crate::{
-    Entry, Key, MirrorView, Secret, Value,
-    config::mirror::{RevealedSecret, SecretSnapshot, Secrets},
-};
+use crate::{Key, ReadError, Revision, Secret, Value};
 
 /// Keys and values for unit tests, without a cluster or a runtime. Clones share them.
 ///
@@ -48,18 +48,13 @@ pub struct MemoryStore(Arc<Mutex<Inner>>);
 #[derive(Default)]
 struct Inner {
     keys: Keys,
+    /// The states before it, for an undo.
+    history: Vec<Keys>,
     configs: Vec<Update>,
 }
 
 /// Offers a state to a configuration. `false`: the configuration was dropped.
 type Update = Box<dyn Fn(&Keys) -> bool + Send>;
-
-#[derive(Default)]
-struct Keys {
-    revision: u64,
-    entries: BTreeMap<Key, Arc<Entry>>,
-    secrets: Secrets,
-}
 
 impl MemoryStore {
     /// Creates a store without keys.
@@ -82,87 +77,90 @@ impl MemoryStore {
         &self,
         values: impl IntoIterator<Item = (impl AsRef<str>, impl Into<Value>)>,
     ) -> u64 {
-        self.write(|keys| {
-            for (key, value) in values {
-                keys.insert(parse(key.as_ref()), value.into());
-            }
-        })
+        let values = values.into_iter();
+        let writes = values.map(|(key, value)| (parse(key.as_ref()), Write::Plain(value.into())));
+        self.0.lock().write(writes.collect())
     }
 
     /// Writes a secret, and returns the new revision. As in a cluster, a configuration needs
     /// [`ConfigBuilder::reveal`] to read it.
     pub fn put_secret(&self, key: &str, secret: impl Into<Secret>) -> u64 {
-        self.write(|keys| {
-            let revealed = RevealedSecret {
-                entry: keys.insert(parse(key), Value::Sealed(Bytes::new())),
-                secret: secret.into(),
-                needs_reason: false.into(),
-            };
-            keys.secrets.insert(parse(key), Arc::new(revealed));
-        })
+        let write = (parse(key), Write::Secret(secret.into()));
+        self.0.lock().write(vec![write])
     }
 
     /// Deletes a key, and returns the new revision.
     pub fn delete(&self, key: &str) -> u64 {
-        self.write(|keys| {
-            keys.entries.remove(&parse(key));
-            keys.secrets.remove(&parse(key));
+        self.0.lock().write(vec![(parse(key), Write::Deletion)])
+    }
+
+    /// Writes in one revision if a condition holds, and returns that revision.
+    pub(super) fn write_if(
+        &self,
+        holds: impl FnOnce(&Keys) -> bool,
+        writes: Vec<(Key, Write)>,
+    ) -> Option<u64> {
+        let mut inner = self.0.lock();
+        holds(&inner.keys).then(|| inner.write(writes))
+    }
+
+    /// The keys at a revision; `None`: the newest.
+    pub(super) fn at(&self, revision: Option<Revision>) -> Result<Keys, ReadError> {
+        let Inner { keys, history, .. } = &*self.0.lock();
+        let revision = revision.map_or(keys.revision, Revision::get);
+        let mut newest_first = history.iter().chain([keys]).rev();
+        let found = newest_first.find(|keys| keys.revision == revision);
+        found.cloned().ok_or_else(|| ReadError::Future {
+            newest: Revision::new(keys.revision),
+            message: format!("revision {revision} does not exist yet"),
         })
     }
 
-    fn write(&self, change: impl FnOnce(&mut Keys)) -> u64 {
-        let Inner { keys, configs } = &mut *self.0.lock();
-        keys.revision += 1;
-        change(keys);
-        configs.retain(|update| update(keys));
-        keys.revision
-    }
-
+    /// `reason`: why it reveals secrets, if it does.
     pub(super) fn open<T: DeserializeOwned + Send + Sync + 'static>(
         &self,
-        reveals: bool,
+        reason: Option<String>,
         loader: ConfigLoader<T>,
     ) -> Result<Config<T>, ConfigError> {
+        let (reveals, loader) = (reason.is_some(), Arc::new(loader));
+        let editor = Editor::new(Arc::clone(&loader), Store::Memory(self.clone()), reason);
         let mut inner = self.0.lock();
-        let shared = Arc::new(Shared::new(inner.keys.build(&loader, reveals)?));
+        let shared = Arc::new(Shared::new(build(&inner.keys, &loader, reveals)?));
         let config = Arc::downgrade(&shared);
         inner.configs.push(Box::new(move |keys| {
             let Some(config) = config.upgrade() else {
                 return false;
             };
-            config.offer(keys.revision, keys.build(&loader, reveals));
+            config.offer(keys.revision, build(keys, &loader, reveals));
             true
         }));
-        Ok(Config { shared, live: None })
+        Ok(Config {
+            shared,
+            live: None,
+            editor: Some(editor),
+        })
     }
 }
 
-impl Keys {
-    fn insert(&mut self, key: Key, value: Value) -> Arc<Entry> {
-        let entry = Arc::new(Entry::local(key.clone(), value, self.revision));
-        self.secrets.remove(&key);
-        self.entries.insert(key, Arc::clone(&entry));
-        entry
+impl Inner {
+    fn write(&mut self, writes: Vec<(Key, Write)>) -> u64 {
+        let mut keys = self.keys.next();
+        for (key, write) in writes {
+            keys.write(key, write);
+        }
+        self.history.push(std::mem::replace(&mut self.keys, keys));
+        self.configs.retain(|update| update(&self.keys));
+        self.keys.revision
     }
+}
 
-    fn build<T: DeserializeOwned>(
-        &self,
-        loader: &ConfigLoader<T>,
-        reveals: bool,
-    ) -> Result<Loaded<T>, ConfigError> {
-        let prefix = loader.prefix.as_bytes();
-        let entries = self
-            .entries
-            .values()
-            .filter(|entry| entry.key.as_bytes().starts_with(prefix));
-        let view = MirrorView::of(entries.cloned(), self.revision..=self.revision);
-        let secrets = if reveals {
-            self.secrets.clone()
-        } else {
-            Secrets::default()
-        };
-        loader.build(&view, &SecretSnapshot::new(secrets), None)
-    }
+fn build<T: DeserializeOwned>(
+    keys: &Keys,
+    loader: &ConfigLoader<T>,
+    reveals: bool,
+) -> Result<Loaded<T>, ConfigError> {
+    let view = keys.below(&loader.prefix).view();
+    loader.build(&view, &keys.revealed(reveals), None)
 }
 
 impl fmt::Debug for MemoryStore {

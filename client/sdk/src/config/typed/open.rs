@@ -19,6 +19,7 @@ use super::{
     Config, ConfigError, Live, Shared,
     fallback::Fallback,
     follower::Follower,
+    form::{Editor, Store},
     layers::Place,
     loader::ConfigLoader,
     memory::MemoryStore,
@@ -233,10 +234,14 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
                 runtime.block_on(self.open_in_cluster(client))
             }
             Source::Cluster(_) => Err(ConfigError::NotBlocking),
-            Source::Memory(store) => store.open(self.mirror.reveal.is_some(), self.into_loader()?),
+            Source::Memory(store) => store.open(self.reveal_reason(), self.into_loader()?),
             #[cfg(feature = "formats")]
             Source::File(path) => super::file::open(path, self.into_loader()?),
         }
+    }
+
+    fn reveal_reason(&self) -> Option<String> {
+        (self.mirror.reveal.as_ref()).map(|reveal| reveal.reason.clone())
     }
 
     fn into_loader(self) -> Result<ConfigLoader<T>, ConfigError> {
@@ -250,6 +255,7 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
     }
 
     async fn open_in_cluster(self, client: Client) -> Result<Config<T>, ConfigError> {
+        let (writer, reason) = (client.clone(), self.reveal_reason());
         let Self {
             allows_empty_start,
             prefix,
@@ -283,7 +289,7 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
         let mut client = client
             .needing(&loader.prefix, options.reveal.is_some())
             .skipping_refused_secrets();
-        client.needs_secret = Some(loader.secret_filter());
+        client.needs_secret = Some(loader.secret_filter(&loader.place));
         let cache = match &location {
             Some(place) => {
                 let cache = place
@@ -377,6 +383,12 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
         if let Some(request) = save_request {
             queue.save(request).await;
         }
+        let loader = Arc::new(loader);
+        let store = Store::Cluster {
+            client: writer,
+            mirror: mirror.clone(),
+        };
+        let editor = Some(Editor::new(Arc::clone(&loader), store, reason));
         let follower = Follower {
             fallback,
             loader,
@@ -394,7 +406,11 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
             cache: queue.status,
             reporter,
         }));
-        Ok(Config { shared, live })
+        Ok(Config {
+            shared,
+            live,
+            editor,
+        })
     }
 }
 

@@ -34,9 +34,9 @@ pub(super) struct Run {
 
 impl Run {
     pub(super) fn of(attempt: impl FnOnce() -> Result<(), FieldError>) -> Self {
-        let _outer = RestoreComplaints(COMPLAINTS.replace(Some(Vec::new())));
+        let outer = COMPLAINTS.replace(Some(Vec::new()));
         let result = attempt();
-        let complaints = COMPLAINTS.take().unwrap_or_default();
+        let complaints = COMPLAINTS.replace(outer).unwrap_or_default();
         Self { result, complaints }
     }
 
@@ -106,9 +106,7 @@ impl de::Error for FieldError {
         Complaint::about(found).note();
         match found {
             // Only the references to secrets are newtypes.
-            Unexpected::NewtypeStruct => Self::new(
-                "a secret is stored for a field that is not secret; use the type `Secret`",
-            ),
+            Unexpected::NewtypeStruct => Self::secret_for_plain_field(),
             _ => Self::expecting(expected),
         }
     }
@@ -147,15 +145,6 @@ impl de::Error for FieldError {
         Self::new(format!(
             "the field {field} is set under several of its names; keep one of them"
         ))
-    }
-}
-
-/// Ends an attempt also if a field's type panics.
-struct RestoreComplaints(Option<Vec<Complaint>>);
-
-impl Drop for RestoreComplaints {
-    fn drop(&mut self) {
-        COMPLAINTS.set(self.0.take());
     }
 }
 

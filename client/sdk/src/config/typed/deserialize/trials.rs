@@ -66,6 +66,14 @@ impl<'a> Trials<'a> {
         run
     }
 
+    /// Runs with the placeholder of the node at a path.
+    pub(super) fn run_hiding(&mut self, at: &Path) -> Run {
+        self.node(at).state.is_hidden = true;
+        let run = self.run();
+        self.node(at).state.is_hidden = false;
+        run
+    }
+
     /// Runs with a placeholder of the same name behind a part. The type notices that only after it has accepted the part.
     pub(super) fn run_repeating(&mut self, group: &Path, position: usize) -> Run {
         let mut twin = Node::absent(&self.parts(group)[position].name);
@@ -79,9 +87,7 @@ impl<'a> Trials<'a> {
             return false;
         };
         let with = self.run();
-        self.node(&path).state.is_hidden = true;
-        let without = self.run();
-        self.node(&path).state.is_hidden = false;
+        let without = self.run_hiding(&path);
         with.fatal() != without.fatal() || with.complaints.len() != without.complaints.len()
     }
 

@@ -1,0 +1,164 @@
+//! Forms: the settings of a [`Config`] as JSON, which an admin page shows and sends back.
+//!
+//! A save takes these steps. Only the first and the last use the store.
+//! 1. It reads the keys, and compares their digest with that of the form.
+//! 2. It finds the [`difference`] between the settings that were given and those that came back.
+//! 3. It applies that to the keys in memory, as a [`draft`], and lets the type show which of the new values are secrets.
+//! 4. It reads the draft as the configuration would, and checks that each new value has arrived: see [`reading`].
+//! 5. It writes the draft in one transaction, unless the keys have changed meanwhile: see [`store`].
+
+mod difference;
+mod draft;
+mod editor;
+mod error;
+mod placeholder;
+mod reading;
+mod store;
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde_json::Value as Json;
+
+pub use self::error::SaveError;
+pub(super) use self::{editor::Editor, store::Store};
+use super::{Config, Place};
+use crate::Revision;
+
+/// The settings of a [`Config`] for an admin page. [`Config::form`] makes it, and [`Config::save`] takes it back.
+///
+/// It is the JSON `{"settings": …, "base": …}`. A page changes `settings`, and returns `base` as it is. Any instance of the
+/// service can save the form.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Form {
+    /// The fields that the type reads, from the stored keys and the defaults.
+    ///
+    /// A secret is a placeholder such as `"<holdfast secret: db.password>"`. Leave it to keep the secret, or replace it
+    /// with the new value.
+    pub settings: Json,
+    base: Base,
+}
+
+/// The result of a save.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Saved {
+    /// The new revision, or the latest one if nothing had to change.
+    pub revision: u64,
+}
+
+/// What a form was made from.
+#[derive(Clone, Serialize, Deserialize)]
+struct Base {
+    /// The settings as they were given. A page that rounds their numbers rounds these too, and so changes nothing.
+    settings: Json,
+    /// Of the names and revisions of the stored keys.
+    digest: String,
+    roles: Vec<String>,
+    node: Option<String>,
+}
+
+/// The names that lead to a field.
+type FieldPath = [String];
+
+impl<T: DeserializeOwned> Config<T> {
+    /// Returns the newest stored settings as a form, also if they were rejected, so that it can repair them.
+    ///
+    /// The form never contains the value of a [`Secret`](crate::Secret) field. It also leaves out keys that the type ignores,
+    /// leased keys, the values of a rollout and an emergency override. While the settings do not fit the type, a value
+    /// that might be a secret has a placeholder too.
+    ///
+    /// # Errors
+    ///
+    /// [`SaveError::Read`] if no majority answers, and [`SaveError::NoStore`] for a fixed configuration or a file.
+    pub async fn form(&self) -> Result<Form, SaveError> {
+        self.editor()?.form().await
+    }
+
+    /// Writes what was changed in a form, as one revision. `note` appears in the history. Values of
+    /// [`Secret`](crate::Secret) fields are stored as secrets.
+    ///
+    /// A changed value goes to the key that it came from, and a new one to the key for the whole cluster. A removed entry
+    /// takes all keys below it, also those for other roles and nodes. This configuration has the new settings when the call
+    /// returns, unless it has lost the cluster.
+    ///
+    /// ```
+    /// use holdfast_client::{Secret, testing::MemoryStore};
+    ///
+    /// #[derive(serde::Deserialize)]
+    /// struct Mail {
+    ///     host: String,
+    ///     password: Option<Secret<String>>,
+    /// }
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// let store = MemoryStore::new();
+    /// store.put("mail/host", "smtp.example");
+    /// let config = store.config::<Mail>("mail/").reveal("mail starts").open().await?;
+    ///
+    /// let mut form = config.form().await?;
+    /// form.settings["password"] = "hunter2".into();
+    /// config.save(&form, "changed by Ann").await?;
+    ///
+    /// assert!(config.load().password.is_some());
+    /// assert_ne!(config.form().await?.settings["password"], "hunter2");
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`SaveError::Conflict`] if settings were changed or deleted since the form was made. [`SaveError::Rejected`] and
+    /// [`SaveError::Field`] name the field to correct. Nothing is written after any error, except as
+    /// [`WriteError::may_have_happened`](crate::WriteError::may_have_happened) says.
+    pub async fn save(&self, form: &Form, note: impl Into<String>) -> Result<Saved, SaveError> {
+        let revision = self.editor()?.save(form, note.into()).await?;
+        Ok(self.after_write(revision).await)
+    }
+
+    /// Saves the keys and secrets that the prefix had at an earlier revision, as a new revision. `form` only tells which
+    /// settings the person has seen. To undo the change at a revision, pass the revision before it.
+    ///
+    /// # Errors
+    ///
+    /// As [`Config::save`]. [`SaveError::Read`] names the cause if the history no longer has that revision, or if one of
+    /// its secrets was destroyed.
+    pub async fn undo(
+        &self,
+        form: &Form,
+        to: Revision,
+        note: impl Into<String>,
+    ) -> Result<Saved, SaveError> {
+        let revision = self.editor()?.undo(form, to, note.into()).await?;
+        Ok(self.after_write(revision).await)
+    }
+
+    fn editor(&self) -> Result<&Editor<T>, SaveError> {
+        self.editor.as_deref().ok_or(SaveError::NoStore)
+    }
+
+    /// The write has succeeded also if this configuration cannot follow.
+    async fn after_write(&self, revision: u64) -> Saved {
+        if let Some(Store::Cluster { client, .. }) = self.editor.as_deref().map(Editor::store) {
+            self.wait_for(revision, client.timeout()).await;
+        }
+        Saved { revision }
+    }
+}
+
+impl Base {
+    /// The roles and the node whose values the form shows.
+    fn place(&self) -> Place {
+        let place = self.roles.iter().fold(Place::default(), Place::role);
+        self.node.iter().fold(place, Place::node)
+    }
+}
+
+/// The settings of a form that comes back contain the new secrets.
+impl fmt::Debug for Form {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Form")
+            .field("digest", &self.base.digest)
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,90 @@
+//! The difference between the settings that a form has shown and those that came back.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value as Json;
+
+use super::{FieldPath, SaveError, placeholder};
+
+/// What has happened to one field.
+pub(super) struct Change {
+    pub(super) field: Vec<String>,
+    /// Its new value or group; `None`: it was removed.
+    pub(super) value: Option<Json>,
+}
+
+/// The fields whose values are secrets.
+pub(super) type SecretFields = BTreeSet<Vec<String>>;
+
+/// A list and a secret change as a whole. A secret also counts as changed if the form has shown it, because its field was a
+/// plain one until now.
+pub(super) fn between(
+    given: &Json,
+    returned: &Json,
+    secrets: &SecretFields,
+) -> Result<Vec<Change>, SaveError> {
+    if !given.is_object() || !returned.is_object() {
+        return Err(SaveError::at(&[], "the settings must have named fields"));
+    }
+    let mut changes = Vec::new();
+    add(&[], Some(given), Some(returned), secrets, &mut changes);
+    for Change { field, value } in &changes {
+        if let Some(field) = value.as_ref().and_then(|it| placeholder::find(it, field)) {
+            return Err(SaveError::at(&field, MOVED_PLACEHOLDER));
+        }
+    }
+    Ok(changes)
+}
+
+fn add(
+    field: &FieldPath,
+    given: Option<&Json>,
+    returned: Option<&Json>,
+    secrets: &SecretFields,
+    changes: &mut Vec<Change>,
+) {
+    let is_plain_secret =
+        |value| secrets.contains(field) && placeholder::find(value, field).is_none();
+    match (given, returned) {
+        (_, Some(value)) if is_plain_secret(value) => {}
+        (Some(Json::Object(given)), Some(Json::Object(returned))) => {
+            for name in BTreeSet::from_iter(given.keys().chain(returned.keys())) {
+                let below = [field, std::slice::from_ref(name)].concat();
+                add(
+                    &below,
+                    given.get(name),
+                    returned.get(name),
+                    secrets,
+                    changes,
+                );
+            }
+            return;
+        }
+        (Some(given), Some(returned)) if is_same(given, returned) => return,
+        _ => {}
+    }
+    changes.push(Change {
+        field: field.to_vec(),
+        value: returned.cloned(),
+    });
+}
+
+/// JavaScript returns `1.0` as `1`.
+fn is_same(one: &Json, other: &Json) -> bool {
+    match (one, other) {
+        (Json::Number(one), Json::Number(other)) if one.is_f64() || other.is_f64() => {
+            one.as_f64().map(f64::to_bits) == other.as_f64().map(f64::to_bits)
+        }
+        (Json::Array(one), Json::Array(other)) => {
+            let mut pairs = one.iter().zip(other);
+            one.len() == other.len() && pairs.all(|(one, other)| is_same(one, other))
+        }
+        (Json::Object(one), Json::Object(other)) => {
+            let has_same = |(name, one)| other.get(name).is_some_and(|other| is_same(one, other));
+            one.len() == other.len() && one.iter().all(has_same)
+        }
+        _ => one == other,
+    }
+}
+
+const MOVED_PLACEHOLDER: &str = "a placeholder keeps a secret only where it was shown, and only if it is unchanged; enter the value itself";

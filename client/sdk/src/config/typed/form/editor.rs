@@ -1,0 +1,228 @@
+//! Makes the forms of a configuration, and decides what a save or an undo writes.
+
+use std::sync::Arc;
+
+use holdfast_model::{layer::NO_SETTINGS, secret};
+use serde::de::DeserializeOwned;
+use serde_json::Value as Json;
+
+use super::{
+    Base, Form, SaveError,
+    difference::{self, Change, SecretFields},
+    draft::{Draft, Name},
+    reading::Reading,
+    store::{Store, digest},
+};
+use crate::{
+    ConfigError, Key, Place, Revision, Value,
+    config::typed::{
+        keys::{Keys, Write},
+        loader::ConfigLoader,
+    },
+};
+
+pub(in crate::config::typed) struct Editor<T> {
+    loader: Arc<ConfigLoader<T>>,
+    store: Store,
+    /// Why the configuration reveals secrets; `None`: it does not.
+    reason: Option<String>,
+}
+
+impl<T> Editor<T> {
+    pub(in crate::config::typed) fn new(
+        loader: Arc<ConfigLoader<T>>,
+        store: Store,
+        reason: Option<String>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            loader,
+            store,
+            reason,
+        })
+    }
+
+    pub(super) fn store(&self) -> &Store {
+        &self.store
+    }
+}
+
+impl<T: DeserializeOwned> Editor<T> {
+    pub(super) async fn form(&self) -> Result<Form, SaveError> {
+        // Without the name of the instance, no rollout applies.
+        let place = Place {
+            instance: None,
+            ..self.loader.place.clone()
+        };
+        let mut stored = self.store.read(&self.loader.prefix, None).await?;
+        self.reveal(&mut stored, &place).await?;
+        let settings = self.read(&stored, &place).shown();
+        let base = Base {
+            settings: settings.clone(),
+            digest: digest(&self.loader.prefix, &stored),
+            roles: place.selector.roles,
+            node: place.selector.node,
+        };
+        Ok(Form { settings, base })
+    }
+
+    pub(super) async fn save(&self, form: &Form, note: String) -> Result<u64, SaveError> {
+        let mut stored = self.read_unchanged(form).await?;
+        self.reveal(&mut stored, &form.base.place()).await?;
+        let draft = self.draft(form, &stored)?;
+        self.write(&stored, draft, note).await
+    }
+
+    pub(super) async fn undo(
+        &self,
+        form: &Form,
+        to: Revision,
+        note: String,
+    ) -> Result<u64, SaveError> {
+        let (stored, place) = (self.read_unchanged(form).await?, form.base.place());
+        let mut draft = self.earlier_keys(&stored, to, &note).await?;
+        self.reveal(&mut draft, &place).await?;
+        self.encrypt_earlier_values(&stored, &mut draft, &place);
+        self.check(&draft, &place).map_err(SaveError::Rejected)?;
+        self.write(&stored, draft, note).await
+    }
+
+    /// The keys that result from a form.
+    fn draft(&self, form: &Form, stored: &Keys) -> Result<Keys, SaveError> {
+        let place = form.base.place();
+        let before = self.read(stored, &place);
+        let changes = |secrets| difference::between(&form.base.settings, &form.settings, secrets);
+        let apply = |changes: &[Change], secrets| {
+            Draft::new(&self.loader.prefix, &place, stored, &before, secrets).apply(changes)
+        };
+
+        // With plain values, the type shows which of them are secrets.
+        let no_secrets = SecretFields::new();
+        let plain = apply(&changes(&no_secrets)?, &no_secrets)?;
+        let trial = self.read(&plain, &place);
+        if !trial.fits {
+            self.check(&plain, &place).map_err(SaveError::Rejected)?;
+        }
+        let secrets = trial.secret_fields();
+        let mut changes = changes(&secrets)?;
+
+        let removed = changes.iter().filter(|change| change.value.is_none());
+        let removed = removed.map(|change| change.field.clone());
+        let defaults: Vec<_> = removed.filter(|field| trial.has_value(field)).collect();
+        changes.extend(defaults.iter().map(|field| Change {
+            field: field.clone(),
+            value: Some(Json::Null),
+        }));
+
+        let draft = apply(&changes, &secrets)?;
+        let after = self.read(&draft, &place);
+        if let Some(field) = defaults
+            .iter()
+            .find(|it| !after.fits || after.has_value(it))
+        {
+            return Err(SaveError::at(field, COMES_BACK));
+        }
+        if after.fits {
+            for Change { field, value } in &changes {
+                (value.iter()).try_for_each(|value| after.check_arrived(field, value))?;
+            }
+        }
+        self.check(&draft, &place).map_err(SaveError::Rejected)?;
+        Ok(draft)
+    }
+
+    /// The keys of an earlier revision, as the next one.
+    async fn earlier_keys(
+        &self,
+        stored: &Keys,
+        to: Revision,
+        note: &str,
+    ) -> Result<Keys, SaveError> {
+        let earlier = self.store.read(&self.loader.prefix, Some(to)).await?;
+        let mut draft = stored.next();
+        for entry in stored.stored() {
+            if !earlier.entries.contains_key(&entry.key) || earlier.is_leased(&entry.key) {
+                draft.write(entry.key.clone(), Write::Deletion);
+            }
+        }
+        for entry in earlier.stored() {
+            let is_kept = stored.entries.get(&entry.key).is_some_and(|now| {
+                let has_same_value = !entry.is_secret() && now.value == entry.value;
+                now.lease.is_some() || now.is_same_version(entry) || has_same_value
+            });
+            let write = match &entry.value {
+                _ if is_kept => continue,
+                Some(value) if !entry.is_secret() => Write::Plain(value.clone()),
+                _ => {
+                    let reason = self.reason.as_deref().unwrap_or(note);
+                    Write::Secret(self.store.reveal(entry, reason).await?)
+                }
+            };
+            draft.write(entry.key.clone(), write);
+        }
+        Ok(draft)
+    }
+
+    /// A value from the time before its key became a secret returns as a secret, unless the type reads it as a plain one.
+    fn encrypt_earlier_values(&self, stored: &Keys, draft: &mut Keys, place: &Place) {
+        let reading = self.read(draft, place);
+        let secrets = reading.secret_fields();
+        let secrets: SecretFields = secrets.iter().map(|it| reading.stored_names(it)).collect();
+        for (key, write) in draft.writes_since(stored) {
+            let (Write::Plain(value), Some(name)) = (write, Name::of(&self.loader.prefix, &key))
+            else {
+                continue;
+            };
+            let was_secret = stored.entries.get(&key).is_some_and(|it| it.is_secret());
+            if secrets.contains(&name.field) || (was_secret && !reading.is_plain(&name.field)) {
+                draft.write(key, Write::Secret(secret::from_value(&value)));
+            }
+        }
+    }
+
+    async fn read_unchanged(&self, form: &Form) -> Result<Keys, SaveError> {
+        let stored = self.store.read(&self.loader.prefix, None).await?;
+        if digest(&self.loader.prefix, &stored) == form.base.digest {
+            Ok(stored)
+        } else {
+            Err(SaveError::Conflict)
+        }
+    }
+
+    /// Adds the secrets that this configuration, or one at another place, reads.
+    async fn reveal(&self, keys: &mut Keys, place: &Place) -> Result<(), SaveError> {
+        let Some(reason) = &self.reason else {
+            return Ok(());
+        };
+        let filters = [&self.loader.place, place].map(|it| self.loader.secret_filter(it));
+        let is_needed = |key: &Key| filters.iter().any(|is_needed| is_needed(key));
+        Ok(self.store.reveal_needed(keys, is_needed, reason).await?)
+    }
+
+    fn read(&self, keys: &Keys, place: &Place) -> Reading {
+        Reading::new(
+            self.loader
+                .survey(place, &keys.view(), &keys.revealed(true)),
+        )
+    }
+
+    /// Fails if this configuration would reject the keys, here or at the place of the form.
+    fn check(&self, keys: &Keys, place: &Place) -> Result<(), ConfigError> {
+        let (view, secrets) = (keys.view(), keys.revealed(self.reason.is_some()));
+        self.loader.check(place, &view, &secrets)?;
+        self.loader.check(&self.loader.place, &view, &secrets)
+    }
+
+    async fn write(&self, stored: &Keys, mut draft: Keys, note: String) -> Result<u64, SaveError> {
+        let prefix = &self.loader.prefix;
+        // A configuration rejects a prefix without keys.
+        if draft.stored().next().is_none()
+            && let Ok(mark) = Key::try_from(format!("{prefix}{NO_SETTINGS}"))
+        {
+            draft.write(mark, Write::Plain(Value::Json("{}".to_owned())));
+        }
+        self.store.write(prefix, stored, &draft, note).await
+    }
+}
+
+const COMES_BACK: &str =
+    "it cannot be removed, because the defaults would bring it back; change its value instead";

@@ -1,0 +1,47 @@
+//! Errors of forms. No message contains a value.
+
+use super::FieldPath;
+use crate::{ConfigError, FieldError, ReadError, WriteError};
+
+/// Why a form could not be made or saved.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum SaveError {
+    /// Settings were changed or deleted since the form was made.
+    #[error(
+        "the settings have changed since they were shown; nothing was saved, load them again and repeat your change"
+    )]
+    Conflict,
+    /// The configuration would reject the result.
+    #[error("{0}; nothing was saved")]
+    Rejected(ConfigError),
+    /// A field cannot be stored so that it reads back as it is in the form.
+    #[error("{0}; nothing was saved")]
+    Field(FieldError),
+    /// A save needs a condition for each key, and a transaction has only so many.
+    #[error(
+        "the settings have {keys} keys, but a save can check only {max}; nothing was saved, divide them among several prefixes"
+    )]
+    #[non_exhaustive]
+    TooManyKeys {
+        /// The keys below the prefix, before or after the save.
+        keys: usize,
+        /// The limit.
+        max: usize,
+    },
+    /// The configuration is fixed, or comes from a file.
+    #[error("these settings are fixed or come from a file, so they have no form")]
+    NoStore,
+    /// The keys or a secret could not be read. Nothing was saved.
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    /// The write has failed, or its result is unknown.
+    #[error(transparent)]
+    Write(#[from] WriteError),
+}
+
+impl SaveError {
+    pub(super) fn at(field: &FieldPath, message: impl Into<String>) -> Self {
+        Self::Field(FieldError::new(message).at(field.iter().rev().cloned().collect()))
+    }
+}

@@ -1,0 +1,239 @@
+//! How a type has read a state of the prefix: what a form shows of it, and whether a new value has arrived.
+
+use std::collections::BTreeMap;
+
+use holdfast_model::{
+    layer::marks_empty,
+    setting::{Content, Origin, Scalar},
+};
+use holdfast_proto::name::decode_or_keep;
+use serde_json::{Map, Value as Json};
+
+use super::{FieldPath, SaveError, difference::SecretFields, placeholder};
+use crate::{
+    Chosen, Key, Layer,
+    config::typed::{
+        deserialize::{Node, Usage},
+        loader::Surveyed,
+    },
+};
+
+pub(super) struct Reading {
+    settings: Node,
+    chosen: BTreeMap<String, Chosen>,
+    /// Keys that cannot be fields, by their names in the form.
+    strays: BTreeMap<String, Key>,
+    /// Whether the settings fit the type.
+    pub(super) fits: bool,
+}
+
+impl Reading {
+    pub(super) fn new(surveyed: Surveyed) -> Self {
+        let strays = surveyed.strays.into_iter();
+        Self {
+            settings: surveyed.settings,
+            chosen: surveyed.chosen,
+            strays: strays.map(|key| (key.to_string(), key)).collect(),
+            fits: surveyed.fits,
+        }
+    }
+
+    /// The settings of a form.
+    pub(super) fn shown(&self) -> Json {
+        let mut fields = match self.show(&self.settings, &[], false) {
+            Some(Json::Object(fields)) => fields,
+            _ => Map::new(),
+        };
+        for name in self.strays.keys() {
+            let hidden = || placeholder::of(std::slice::from_ref(name));
+            fields.entry(name).or_insert_with(hidden);
+        }
+        fields.into()
+    }
+
+    /// The key that is shown as this field although it is none.
+    pub(super) fn stray(&self, field: &FieldPath) -> Option<&Key> {
+        match field {
+            [name] => self.strays.get(name),
+            _ => None,
+        }
+    }
+
+    /// The fields that the type reads as secrets, outside of lists.
+    pub(super) fn secret_fields(&self) -> SecretFields {
+        fn add(node: &Node, field: &FieldPath, found: &mut SecretFields) {
+            match (node.state.usage, &node.content) {
+                (Usage::Secret, _) => drop(found.insert(field.to_vec())),
+                (Usage::Plain | Usage::Discarded, Content::Group(parts)) => {
+                    for part in parts {
+                        add(part, &below(field, part), found);
+                    }
+                }
+                _ => {}
+            }
+        }
+        let mut found = SecretFields::new();
+        add(&self.settings, &[], &mut found);
+        found
+    }
+
+    /// The layer that a field has its value from, or else the cluster's.
+    pub(super) fn layer(&self, field: &FieldPath) -> Layer {
+        match self.node(field).and_then(|node| self.source(node)) {
+            Some(source) if !marks_empty(source.entry.key.as_bytes()) => source.layer.clone(),
+            _ => Layer::Cluster,
+        }
+    }
+
+    pub(super) fn is_group(&self, field: &FieldPath) -> bool {
+        let node = self.node(field);
+        node.is_some_and(|node| node.content.is_group() && node.origin != Origin::Absent)
+    }
+
+    /// Whether the type reads a field, and not as a secret.
+    pub(super) fn is_plain(&self, field: &FieldPath) -> bool {
+        self.usage(field) == Usage::Plain
+    }
+
+    /// Whether a form would show a value for a field.
+    pub(super) fn has_value(&self, field: &FieldPath) -> bool {
+        let node = self.node(field).filter(|it| it.origin != Origin::Absent);
+        let shown = node.and_then(|node| self.show(node, field, false));
+        let is_reached = field
+            .split_last()
+            .is_none_or(|(_, group)| self.is_plain(group));
+        is_reached && shown.is_some_and(|json| !json.is_null())
+    }
+
+    /// The names of a field in its keys, which may use aliases.
+    pub(super) fn stored_names(&self, field: &FieldPath) -> Vec<String> {
+        let stored_name = |depth: usize| match &self.node(&field[..=depth])?.origin {
+            Origin::Path(key) | Origin::Key(key) => key.split('/').nth(depth).map(decode_or_keep),
+            _ => None,
+        };
+        let names = field.iter().enumerate();
+        let names = names.map(|(depth, name)| stored_name(depth).unwrap_or_else(|| name.clone()));
+        names.collect()
+    }
+
+    /// Fails unless the type reads each part of a value that was written, and the secrets among them are stored as secrets.
+    pub(super) fn check_arrived(&self, field: &FieldPath, value: &Json) -> Result<(), SaveError> {
+        let node = self.node(field);
+        let is_sealed = node.is_some_and(|node| matches!(node.content, Content::Secret(_)));
+        match (self.usage(field), node, value) {
+            (Usage::Secret, ..) if is_sealed => Ok(()),
+            (Usage::Secret | Usage::Unknown, ..) => Err(SaveError::at(field, UNCLEAR)),
+            (_, Some(node), _) if self.is_leased(node) => Err(SaveError::at(field, LEASED)),
+            (_, _, Json::Null) => Ok(()),
+            (Usage::Plain | Usage::Discarded, _, Json::Object(parts)) if !parts.is_empty() => {
+                let mut parts = parts.iter();
+                parts.try_for_each(|(name, part)| {
+                    self.check_arrived(&[field, std::slice::from_ref(name)].concat(), part)
+                })
+            }
+            (Usage::Plain, Some(node), _) => check_items(node, field),
+            _ => Err(SaveError::at(field, NOT_READ)),
+        }
+    }
+
+    /// That of the field, unless the type does not look into a group above it.
+    fn usage(&self, field: &FieldPath) -> Usage {
+        let mut node = &self.settings;
+        for name in field {
+            let is_open = matches!(node.state.usage, Usage::Plain | Usage::Discarded);
+            match part(node, name) {
+                _ if !is_open => break,
+                Some(part) if !part.state.is_unused => node = part,
+                _ => return Usage::Ignored,
+            }
+        }
+        node.state.usage
+    }
+
+    fn node(&self, field: &FieldPath) -> Option<&Node> {
+        (field.iter()).try_fold(&self.settings, |node, name| part(node, name))
+    }
+
+    fn source(&self, node: &Node) -> Option<&Chosen> {
+        match &node.origin {
+            Origin::Key(field) => self.chosen.get(&**field),
+            _ => None,
+        }
+    }
+
+    /// Whether only leased keys have set it.
+    fn is_leased(&self, node: &Node) -> bool {
+        match (&node.origin, node.content.parts()) {
+            (Origin::Path(_), parts @ [_, ..]) => parts.iter().all(|part| self.is_leased(part)),
+            _ => self.source(node).is_some_and(|it| it.entry.lease.is_some()),
+        }
+    }
+
+    fn show(&self, node: &Node, field: &FieldPath, in_list: bool) -> Option<Json> {
+        if node.state.is_unused || (!field.is_empty() && self.is_leased(node)) {
+            return None;
+        }
+        let show_part = |part: &Node, in_list| self.show(part, &below(field, part), in_list);
+        Some(match (node.state.usage, &node.content) {
+            (Usage::Plain, _) if node.origin == Origin::Absent => to_json(node),
+            _ if node.origin == Origin::Absent => return None,
+            (Usage::Secret, _) => placeholder::of(field),
+            (_, Content::Scalar(Scalar::Null)) => Json::Null,
+            // A list is saved as a whole, so its items must keep the fields of a newer version.
+            (Usage::Ignored, _) if in_list => to_json(node),
+            (Usage::Ignored, _) => return None,
+            (Usage::Unknown, _) | (_, Content::InvalidJson(..)) => placeholder::of(field),
+            (_, Content::List(items)) => {
+                let items = items.iter().map(|item| show_part(item, true));
+                items.map(Option::unwrap_or_default).collect()
+            }
+            (_, Content::Group(parts)) if node.content.date().is_none() => {
+                let shown =
+                    |part: &Node| Some((String::clone(&part.name), show_part(part, in_list)?));
+                let sorted: BTreeMap<_, _> = parts.iter().filter_map(shown).collect();
+                sorted.into_iter().collect()
+            }
+            _ => to_json(node),
+        })
+    }
+}
+
+/// A list is one value, so none of its items can be encrypted.
+fn check_items(node: &Node, field: &FieldPath) -> Result<(), SaveError> {
+    let parts = node.content.parts().iter();
+    for part in parts.filter(|part| part.origin != Origin::Absent) {
+        let field = below(field, part);
+        match part.state.usage {
+            Usage::Secret => return Err(SaveError::at(&field, WITHIN_LIST)),
+            Usage::Unknown => return Err(SaveError::at(&field, UNCLEAR)),
+            Usage::Ignored => {}
+            Usage::Plain | Usage::Discarded => check_items(part, &field)?,
+        }
+    }
+    Ok(())
+}
+
+fn to_json(node: &Node) -> Json {
+    match node.content {
+        // JSON has no infinity, but a field reads it from text.
+        Content::Scalar(Scalar::Float(number)) if !number.is_finite() => number.to_string().into(),
+        _ => serde_json::to_value(&node.content).unwrap_or_default(),
+    }
+}
+
+fn part<'a>(group: &'a Node, name: &str) -> Option<&'a Node> {
+    let mut parts = group.content.parts().iter();
+    parts.find(|part| group.content.is_group() && part.name == name)
+}
+
+fn below(field: &FieldPath, part: &Node) -> Vec<String> {
+    [field, std::slice::from_ref(&part.name)].concat()
+}
+
+const UNCLEAR: &str = "the type of the settings does not tell whether this value is a secret; give its variants a tag, or its secret a name of its own";
+const WITHIN_LIST: &str =
+    "a secret within a list cannot be encrypted; use a map for the entries instead of a list";
+const NOT_READ: &str =
+    "the service would not use this value; check its name, and the fields that belong with it";
+const LEASED: &str =
+    "a running program has set this value for as long as its lease lasts; change it there";
