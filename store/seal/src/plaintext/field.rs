@@ -125,7 +125,7 @@ impl<'de, T: Deserialize<'de>> ReferenceOrValue<T> {
     /// A file cannot tell a password of digits from a number, so the field may also take the text of the value.
     fn read_word<E: Error>(word: Json) -> Result<T, E> {
         let text = word.to_string();
-        let value = Self::read(word).or_else(|_: E| Self::read(PlaintextReader(text.as_bytes())));
+        let value = T::deserialize(word).or_else(|_| Self::read(PlaintextReader(text.as_bytes())));
         value.inspect(|_| scope::note_plain(Some(text.as_bytes())))
     }
 

@@ -1,4 +1,4 @@
-//! Types that cover serde's data model, and their generated values.
+//! Types that cover serde's data model, and their generated values. The laws of saving in `tests/sdk-user` use them too.
 
 use std::{collections::BTreeMap, fmt::Debug};
 
@@ -186,7 +186,11 @@ generate! {
     u32 = |random| any::<u16>(random).into();
     u64 = |random| random.random();
     i64 = |random| random.random();
-    f64 = |random| random.random_range(-1e6..1e6);
+    f64 = |random| {
+        let of_any_size = Some(f64::from_bits(random.random())).filter(|it| it.is_finite());
+        let all = [of_any_size.unwrap_or(f64::MIN_POSITIVE), random.random_range(-1e6..1e6), any::<u16>(random).into()];
+        *all.choose(random).unwrap()
+    };
     char = |random| *['7', '/', random.random()].choose(random).unwrap();
     String = |random| {
         let pieces = [

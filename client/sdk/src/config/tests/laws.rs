@@ -1,4 +1,4 @@
-//! Each law, for each type of the family. The schema of the type must agree with each result.
+//! Each law of reading, for each type of the family. The schema of the type must agree with each result.
 
 use std::{any::type_name, collections::BTreeMap, io::Write as _, sync::Arc};
 
@@ -26,10 +26,10 @@ macro_rules! for_types {
 }
 
 #[test]
-fn what_was_saved_reads_back_equal() {
+fn the_schema_accepts_what_was_saved() {
     fn law<T: Settings>(random: &mut StdRng) {
-        let value: T = any(random);
-        assert_reads(&fields("", &value).unwrap(), &json!({}), &value);
+        let keys = fields("", &any::<T>(random)).unwrap();
+        assert_eq!(problems::<T>(&keys, &json!({})), [""; 0], "{keys:?}");
     }
     for_types!(law: Plain, FlatPlain, Enums, FlatEnums, FlatMap, Wide);
 }

@@ -1,0 +1,144 @@
+//! Forms in a cluster: other writers, leased keys, limits and destroyed secrets.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use holdfast_client::{
+    DestroyOptions, LockOptions, PutOptions, Revision, SaveError, Secret, limits,
+};
+use serde::Deserialize;
+use serde_json::json;
+
+use crate::{Cluster, TIMEOUT, assert_refused, edit};
+
+#[derive(Deserialize)]
+struct Mail {
+    host: Option<String>,
+    password: Option<Secret<String>>,
+}
+
+#[tokio::test]
+async fn of_two_saves_at_once_exactly_one_succeeds() {
+    let cluster = Cluster::start().await;
+    let config = cluster.open::<BTreeMap<String, u8>>("app/").await;
+    for round in 0..10 {
+        let (mut one, mut other) = (config.form().await.unwrap(), config.form().await.unwrap());
+        one.settings = json!({format!("one{round}"): 1});
+        other.settings = json!({format!("other{round}"): 2});
+        let winner = match tokio::join!(config.save(&one, "Ann"), config.save(&other, "Bob")) {
+            (Ok(_), Err(SaveError::Conflict)) => one,
+            (Err(SaveError::Conflict), Ok(_)) => other,
+            results => panic!("{results:?}"),
+        };
+        assert_eq!(json!(*config.load()), winner.settings);
+    }
+}
+
+#[tokio::test]
+async fn leased_keys_are_no_part_of_a_form_and_cause_no_conflict() {
+    let cluster = Cluster::start().await;
+    let (client, config) = (&cluster.client, cluster.open::<Mail>("mail/").await);
+    let lease = client.grant_lease(TIMEOUT).await.unwrap();
+    let leased = PutOptions {
+        lease: Some(lease.id()),
+        ..PutOptions::default()
+    };
+    client.put_with("mail/host", "here", leased).await.unwrap();
+    assert_eq!(config.form().await.unwrap().settings, json!({}));
+    assert_refused(
+        edit(&config, |it| it["host"] = json!("there")).await,
+        "host: a running program",
+    );
+
+    let locking = async {
+        loop {
+            let guard = client.lock("mail/job", LockOptions::default()).await;
+            guard.unwrap().release().await.unwrap();
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    let saving = async {
+        let first = edit(&config, |it| it["password"] = json!("first")).await;
+        for round in 0..20 {
+            edit(&config, |it| it["password"] = json!(round))
+                .await
+                .unwrap();
+        }
+        let (form, to) = (config.form().await.unwrap(), first.unwrap().revision);
+        config
+            .undo(&form, Revision::new(to).unwrap(), "")
+            .await
+            .unwrap();
+    };
+    tokio::select! {
+        () = locking => {}
+        () = saving => {}
+    }
+    assert_eq!(config.load().password.as_ref().unwrap().expose(), "first");
+    assert_eq!(config.load().host.as_deref(), Some("here"));
+}
+
+#[tokio::test]
+async fn a_save_checks_as_many_keys_as_fit_into_a_transaction() {
+    let cluster = Cluster::start().await;
+    let config = cluster.open::<BTreeMap<String, u8>>("app/").await;
+    let entries = |count: usize| (0..count).map(|it| (it.to_string(), 1)).collect();
+    let max = limits::TRANSACTION_OPERATIONS - 1;
+    edit(&config, |it| *it = entries(max)).await.unwrap();
+    edit(&config, |it| it["0"] = json!(2)).await.unwrap();
+    let beyond = edit(&config, |it| *it = entries(max + 1)).await;
+    assert_refused(
+        beyond,
+        "the settings have 512 keys, but a save can check only 511",
+    );
+}
+
+#[tokio::test]
+async fn a_destroyed_secret_ends_an_undo_and_can_be_replaced() {
+    let cluster = Cluster::start().await;
+    let config = cluster.open::<Mail>("mail/").await;
+    let mut revisions = Vec::new();
+    for password in ["hunter2", "second"] {
+        let saved = edit(&config, |it| it["password"] = json!(password)).await;
+        revisions.push(Revision::new(saved.unwrap().revision).unwrap());
+    }
+    let first = DestroyOptions {
+        revision: Some(revisions[0]),
+        ..DestroyOptions::default()
+    };
+    let secrets = cluster.client.secrets();
+    secrets.destroy("mail/password", first).await.unwrap();
+    let form = config.form().await.unwrap();
+    let error = config
+        .undo(&form, revisions[0], "")
+        .await
+        .unwrap_err()
+        .to_string();
+    assert!(
+        error.contains("mail/password") && error.contains("destroyed"),
+        "{error}"
+    );
+
+    secrets
+        .destroy("mail/password", DestroyOptions::default())
+        .await
+        .unwrap();
+    edit(&config, |it| it["password"] = json!("third"))
+        .await
+        .unwrap();
+    assert_eq!(config.load().password.as_ref().unwrap().expose(), "third");
+}
+
+#[tokio::test]
+async fn a_save_has_its_note_in_the_history() {
+    let cluster = Cluster::start().await;
+    let config = cluster.open::<Mail>("mail/").await;
+    let mut form = config.form().await.unwrap();
+    form.settings = json!({"host": "smtp", "password": "hunter2"});
+    // An HTTP server needs futures that can move between threads.
+    let saving = config.clone();
+    let saved = tokio::spawn(async move { saving.save(&form, "Ann").await });
+    saved.await.unwrap().unwrap();
+    for field in ["host", "password"] {
+        assert_eq!(config.explain(field).unwrap().note, "Ann");
+    }
+}

@@ -1,0 +1,81 @@
+//! What `put_config` replaces, and what it leaves.
+
+use std::collections::BTreeMap;
+
+use holdfast_client::{KeyRange, RangeOptions, WriteError};
+use serde_json::{Value as Json, json};
+
+use crate::{Cluster, TIMEOUT};
+
+#[tokio::test]
+async fn two_calls_at_once_never_mix() {
+    let cluster = Cluster::start().await;
+    for round in 0..10 {
+        let [one, other] = ["one", "other"].map(|name| json!({format!("{name}{round}"): 1}));
+        let put = |value| cluster.client.put_config("app/", value);
+        let (first, second) = tokio::try_join!(put(&one), put(&other)).unwrap();
+        let later = if first.revision > second.revision {
+            one
+        } else {
+            other
+        };
+        assert_eq!(*cluster.open::<Json>("app/").await.load(), later);
+    }
+}
+
+#[tokio::test]
+async fn a_prefix_without_its_slash_deletes_only_the_fields_of_the_type() {
+    let cluster = Cluster::start().await;
+    let client = &cluster.client;
+    client
+        .put_config("shop", &json!({"Port": 80, "Motto": "hi"}))
+        .await
+        .unwrap();
+    let without_motto = json!({"Port": 80, "Motto": null});
+    client.put_config("shop", &without_motto).await.unwrap();
+    assert!(client.get("shopMotto").await.unwrap().is_none());
+
+    client.put("shopping/port", 80).await.unwrap();
+    let refused = client.put_config("shop", &without_motto).await;
+    let Err(WriteError::Invalid { message }) = refused else {
+        panic!("{refused:?}");
+    };
+    assert!(
+        message.contains("shopping/port") && message.contains("\"shop/\""),
+        "{message}"
+    );
+}
+
+#[tokio::test]
+async fn a_map_loses_its_last_entry_also_below_an_address() {
+    let cluster = Cluster::start().await;
+    let prefix = "users/ann@shop.test/";
+    let mut allowed = BTreeMap::from([("mail".to_owned(), true)]);
+    cluster.client.put_config(prefix, &allowed).await.unwrap();
+    let config = cluster.open::<BTreeMap<String, bool>>(prefix).await;
+    allowed.clear();
+    let written = cluster.client.put_config(prefix, &allowed).await.unwrap();
+    assert!(config.wait_for(written.revision, TIMEOUT).await);
+    assert_eq!(*config.load(), allowed);
+
+    // Released readers take only the keys of their own roles, and of the role `_empty`.
+    let keys = async || {
+        let page = cluster
+            .client
+            .range_all(KeyRange::prefix(prefix), RangeOptions::default());
+        Vec::from_iter(
+            page.await
+                .unwrap()
+                .entries
+                .iter()
+                .map(|it| it.key.to_string()),
+        )
+    };
+    assert_eq!(keys().await, [format!("{prefix}_rollout@role:_none")]);
+    cluster
+        .client
+        .put_config(prefix, &json!({"mail": false}))
+        .await
+        .unwrap();
+    assert_eq!(keys().await, [format!("{prefix}mail")]);
+}
