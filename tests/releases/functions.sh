@@ -41,6 +41,20 @@ add_app() {
         kvctl app add till /etc/till --root node --config till.toml --node db7 --check '! grep -q bad node/etc/till/a' --reload true
 }
 
+# The options of `kvd run` that are the same on each node of a list.
+list_options() {
+    echo --members "$N1,$N2,$N3" --cluster-secret-file cluster-secret --recovery-secret-file recovery-secret
+}
+
+# The ids of the cluster and of its members.
+listed_identity() {
+    kvctl status | field cluster_id
+    kvctl member list | grep -E '"(id|name|role)"'
+}
+
+# node_name FOLDER
+node_name() { sed -n 's/^name = "\(.*\)"$/\1/p' "$1/node.toml" | head -n 1; }
+
 # signal_agents SIGNAL: only those that this script has started in the background.
 signal_agents() {
     for pid in $(pgrep -P "$PPID" -x kvagent); do

@@ -1,6 +1,12 @@
-//! The folders that `tests/releases/write_replicas.rs` has written with earlier releases open as the same cluster.
+//! The folders that the programs in `tests/releases` have written with earlier releases open as the same cluster.
 
-use std::{collections::BTreeMap, fs, path::Path, process::Command, time::SystemTime};
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+    time::SystemTime,
+};
 
 use holdfast_server::{
     dir::NodeDir,
@@ -8,18 +14,11 @@ use holdfast_server::{
     node::Node,
 };
 
-use crate::site::{RECOVERY_SECRET, Site, TIMEOUT, color, start};
+use crate::site::{RECOVERY_SECRET, Site, TIMEOUT, color, findings, start, until};
 
 #[tokio::test]
 async fn replicas_of_earlier_releases_continue_their_cluster() {
-    let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("../releases");
-    let archives: Vec<_> = fs::read_dir(releases)
-        .unwrap()
-        .map(|release| release.unwrap().path().join("replicas.tar.gz"))
-        .filter(|archive| archive.exists())
-        .collect();
-    assert!(!archives.is_empty());
-    for archive in archives {
+    for archive in archives("replicas.tar.gz") {
         eprintln!("opening {}", archive.display());
         let site = unpack(&archive);
         let recorded = fs::read_to_string(site.dir(0).with_file_name("identity")).unwrap();
@@ -43,6 +42,46 @@ async fn replicas_of_earlier_releases_continue_their_cluster() {
         let restored = elsewhere.replica(0).recovery_secret(RECOVERY_SECRET);
         restored.restore(backup).await.unwrap();
     }
+}
+
+/// The release has encrypted with retired versions in an outage. The cluster has learned of that for only one of the keys.
+#[tokio::test]
+async fn versions_that_earlier_releases_have_marked_still_decrypt() {
+    for archive in archives("marks.tar.gz") {
+        eprintln!("opening {}", archive.display());
+        let site = unpack(&archive);
+        let run = |index| start(site.replica(index).recovery_secret(RECOVERY_SECRET));
+        let nodes: [_; 3] = tokio::join!(run(0), run(1), run(2)).into();
+        nodes[0].ready_within(TIMEOUT).await.unwrap();
+        let transit = nodes[0].client().with_timeout(TIMEOUT).transit();
+        let file = |name: &str| site.dir(0).with_file_name(name);
+        for name in ["reported", "unreported"] {
+            let key = transit.key(name.parse().unwrap(), "test");
+            let key = key.cache(file("cache")).open().await.unwrap();
+            // Without the mark, the client would now have dropped its version.
+            until("the finding", async || {
+                let lost = findings(&nodes[0], "key-lost").await;
+                lost.contains(&format!("return-keys holdfast/transit/{name}/"))
+            })
+            .await;
+            let ciphertext = fs::read_to_string(file(name)).unwrap();
+            assert!(ciphertext.starts_with("vault:v1:"));
+            let plaintext = key.decrypt(&ciphertext, b"").await.unwrap();
+            assert_eq!(plaintext.expose(), b"4711");
+        }
+    }
+}
+
+/// The files with this name of all releases that have one.
+fn archives(name: &str) -> Vec<PathBuf> {
+    let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("../releases");
+    let archives: Vec<_> = fs::read_dir(releases)
+        .unwrap()
+        .map(|release| release.unwrap().path().join(name))
+        .filter(|archive| archive.exists())
+        .collect();
+    assert!(!archives.is_empty());
+    archives
 }
 
 async fn assert_has_content(node: &Node) {

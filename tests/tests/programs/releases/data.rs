@@ -3,12 +3,7 @@
 //! Nothing here expires: nodes get a new CA, and their clocks are set back to the day of the data.
 
 use std::{
-    collections::HashSet,
-    fs,
-    mem::discriminant,
-    net::TcpListener,
-    path::Path,
-    time::{Duration, SystemTime},
+    collections::HashSet, fs, mem::discriminant, net::TcpListener, path::Path, time::Duration,
 };
 
 use holdfast_client::Context;
@@ -18,15 +13,11 @@ use holdfast_proto::{
     Timestamp,
     log::v1::{self as log, log_entry::Payload},
 };
-use holdfast_server::{
-    identity::{CertificateAuthority, NodeKey},
-    operator,
-};
 use holdfast_tests::{harness::wait, releases::Release};
 use prost::Message as _;
 use serde_json::Value;
 
-use super::{shell::Shell, transcript};
+use super::{ca::replace_ca, shell::Shell, transcript};
 
 #[tokio::test]
 #[cfg_attr(
@@ -37,10 +28,9 @@ async fn folders_of_earlier_releases_open() {
     for release in Release::all() {
         let mut shell = unpack(&release).await;
         shell
-            .succeed("mv folder n1 && kvd set-address --dir n1 n1=$N1 && echo $N1 > address")
+            .succeed("mv folder n1 && kvd set-address --dir n1 n1=$N1")
             .await;
-        let address = fs::read_to_string(shell.folder.join("address")).unwrap();
-        replace_ca(&shell.folder.join("n1"), address.trim());
+        replace_ca(&[shell.folder.join("n1")]);
         inspect(&mut shell, &release, "folder.jsonl").await;
         shell.succeed("kvctl audit verify").await;
     }
@@ -168,20 +158,6 @@ async fn silence(shell: &Shell) -> TcpListener {
 /// What `kvctl backup create` printed.
 fn backup(shell: &Shell) -> Value {
     serde_json::from_slice(&fs::read(shell.folder.join("backup.json")).unwrap()).unwrap()
-}
-
-/// Keeps the cluster's id and the node's key.
-fn replace_ca(dir: &Path, address: &str) {
-    let (tls, context, now) = (dir.join("tls"), dir.join("context"), SystemTime::now());
-    let cluster = Context::load(context.join("admin.toml")).unwrap().cluster;
-    let ca = CertificateAuthority::create(&cluster, now).unwrap();
-    let key = NodeKey::from_pem(&fs::read_to_string(tls.join("node.key")).unwrap()).unwrap();
-    let node = ca.sign_node(&"n1".parse().unwrap(), &key.public_key(), address, now);
-    let node = holdfast_server::identity::authority::to_pem(&node.unwrap());
-    fs::write(tls.join("node.crt"), node).unwrap();
-    fs::write(tls.join("ca.crt"), ca.certificate_pem()).unwrap();
-    fs::write(tls.join("ca.key"), ca.key().to_pem().as_bytes()).unwrap();
-    operator::write_context(&context, &ca, operator::ADMIN, &[address.to_owned()], now).unwrap();
 }
 
 /// The fourth release listed the keys of apps, which are records now. Later lines read the app.

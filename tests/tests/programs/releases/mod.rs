@@ -1,7 +1,9 @@
 //! Compatibility with earlier releases. `tests/releases/README.md` describes the scripts and the recorded files.
 
+mod ca;
 mod command_lines;
 mod data;
+mod listed;
 mod record;
 mod shell;
 mod transcript;

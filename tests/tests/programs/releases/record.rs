@@ -21,15 +21,23 @@ async fn write_missing_files() {
             record(&mut shell(), &script("commands.txt", &release.0), &commands).await;
         }
         if !release.recorded("data.tar.gz").exists() {
-            write_data(&mut shell(), &release).await;
+            write_data(&mut shell(), &release, "data").await;
+        }
+        let has_lists = !script("listed.txt", &release.0).is_empty();
+        if has_lists && !release.recorded("listed.tar.gz").exists() {
+            write_data(&mut shell(), &release, "listed").await;
         }
     }
 }
 
-async fn write_data(shell: &mut Shell, release: &Release) {
-    shell.set("DATA", release.recorded("data.tar.gz").display());
+/// Runs the script `NAME.txt`, which packs `NAME.tar.gz`.
+async fn write_data(shell: &mut Shell, release: &Release, name: &str) {
+    shell.set(
+        "DATA",
+        release.recorded(&format!("{name}.tar.gz")).display(),
+    );
     let inspect = script("inspect.txt", &release.0);
-    for line in script("data.txt", &release.0) {
+    for line in script(&format!("{name}.txt"), &release.0) {
         match line.as_str() {
             "@sdk" => write_with_the_sdk(shell).await,
             "@start" => shell.start_node().await,

@@ -36,12 +36,13 @@ impl Shell {
             (Some(_), Some(_)) => "127.0.0.42",
             _ => "127.0.0.1",
         };
-        let [n1, n2] = ports::free().map(|port| format!("{host}:{port}"));
+        let [n1, n2, n3] = ports::free().map(|port| format!("{host}:{port}"));
         let home = folder.path().display().to_string();
         let path = format!("{home}/bin:{}", std::env::var("PATH").unwrap());
         let variables = vec![
             ("N1", n1),
             ("N2", n2),
+            ("N3", n3),
             ("PATH", path),
             ("HOLDFAST_CONTEXT", format!("{home}/n1/context/admin.toml")),
             ("HOME", home),

@@ -1,0 +1,43 @@
+//! The folders that `tests/releases/listed.txt` has written with `kvd run --members` open as the same cluster.
+
+use std::fs;
+
+use holdfast_tests::releases::Release;
+
+use super::{ca::replace_ca, shell::Shell};
+
+#[tokio::test]
+async fn listed_nodes_of_earlier_releases_continue_their_cluster() {
+    let mut archives = Vec::from_iter(Release::all().iter().map(|it| it.recorded("listed.tar.gz")));
+    archives.retain(|archive| archive.exists());
+    assert!(!archives.is_empty());
+    for archive in archives {
+        eprintln!("opening {}", archive.display());
+        let mut shell = Shell::new(None, None);
+        shell.set("DATA", archive.display());
+        shell.succeed("tar -xzf \"$DATA\" --no-same-owner").await;
+        shell.succeed(MOVE).await;
+        replace_ca(&["n1", "n2", "n3"].map(|node| shell.folder.join(node)));
+        for node in 1..=3 {
+            let run = format!("kvd run --dir n{node} --advertise $N{node} $(list_options) &");
+            shell.run(&run).await;
+        }
+        shell.succeed("retry kvctl status --wait healthy").await;
+
+        let recorded = fs::read_to_string(shell.folder.join("identity")).unwrap();
+        assert_eq!(shell.succeed("listed_identity").await, recorded);
+        let values = "command kvctl -o raw get color && command kvctl -o raw secret get password";
+        assert_eq!(shell.succeed(values).await.replace('\n', ""), "redhunter2");
+        shell.succeed("kvctl put color blue").await;
+
+        // The recovery secret still gives the key that the release has derived from it.
+        shell.succeed("kvctl backup create --out shop.backup").await;
+        shell.succeed(DRILL).await;
+    }
+}
+
+/// The recorded addresses may be in use.
+const MOVE: &str = "for dir in n1 n2 n3; do \
+    kvd set-address --dir $dir $(node_name n1)=$N1 $(node_name n2)=$N2 $(node_name n3)=$N3 || exit; done";
+const DRILL: &str =
+    "kvd verify-backup shop.backup --authority n1/tls/ca.crt --shares-file recovery-secret --drill";
