@@ -68,6 +68,12 @@ impl CommandError {
         Self::new(exit, chain(error))
     }
 
+    /// The SDK's errors also serve embedded clients, so they lack the advice that only fits a context.
+    fn advising(mut self, advice: &str) -> Self {
+        self.message += advice;
+        self
+    }
+
     /// Prefixes the message with the context in which the error occurred.
     pub(crate) fn context(mut self, what: impl fmt::Display) -> Self {
         self.message = format!("{what}: {}", self.message);
@@ -144,13 +150,23 @@ impl From<ConnectError> for CommandError {
 
 impl From<ReadError> for CommandError {
     fn from(error: ReadError) -> Self {
-        Self::from_error(exit_of_read(&error), &error)
+        let failed = Self::from_error(exit_of_read(&error), &error);
+        match error {
+            ReadError::Unreachable { .. } => failed.advising(CHECK_ENDPOINTS),
+            ReadError::Unauthorized { .. } => failed.advising(USE_OWN_CONTEXT),
+            _ => failed,
+        }
     }
 }
 
 impl From<WriteError> for CommandError {
     fn from(error: WriteError) -> Self {
-        Self::from_error(exit_of_write(&error), &error)
+        let failed = Self::from_error(exit_of_write(&error), &error);
+        match error {
+            WriteError::Unreachable { .. } => failed.advising(CHECK_ENDPOINTS),
+            WriteError::Unauthorized { .. } => failed.advising(USE_OWN_CONTEXT),
+            _ => failed,
+        }
     }
 }
 
@@ -190,6 +206,12 @@ impl From<TransitError> for CommandError {
             TransitError::Read(error) => error.into(),
             TransitError::Write(error) => error.into(),
             TransitError::NoContext(_) => Self::usage(format!("{error} with --key-context")),
+            TransitError::Missing(ref name) => Self::failed(format!(
+                "{error} (`kvctl transit create {name}`, `kvctl fleet return-keys` or `kvctl backup restore`)"
+            )),
+            TransitError::Exists(ref name) => {
+                Self::failed(format!("{error} (`kvctl transit rotate {name}`)"))
+            }
             error => Self::failed(error.to_string()),
         }
     }
@@ -246,6 +268,9 @@ impl From<io::Error> for CommandError {
         Self::new(Exit::Failed, format!("could not write the result: {error}"))
     }
 }
+
+const CHECK_ENDPOINTS: &str = ", and that the context's endpoints are correct";
+const USE_OWN_CONTEXT: &str = ", and use a context that the cluster issued for this client";
 
 fn exit_of_read(error: &ReadError) -> Exit {
     match error {

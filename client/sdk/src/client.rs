@@ -187,8 +187,7 @@ impl Client {
         cluster: &str,
         cache_key: Option<SymmetricKey>,
     ) -> Self {
-        let carrier = Carrier::InProcess(Arc::clone(&node));
-        let nodes = Nodes::from_channels(vec![carrier]).expect("one channel is enough");
+        let nodes = Nodes::replica(name, Carrier::InProcess(Arc::clone(&node)));
         let options = ClientOptions::default();
         let client = Self::new(nodes, options, cluster.to_owned(), cache_key);
         let name = name.to_owned();
@@ -209,6 +208,17 @@ impl Client {
 
     pub(crate) fn in_process(&self) -> Option<&dyn InProcess> {
         Some(&*self.inner.replica.get()?.node)
+    }
+
+    /// The warnings of a response. An embedded replica removes our tools from its refusals, but not from these.
+    pub(crate) fn worded(&self, warnings: Vec<String>) -> Vec<String> {
+        match self.in_process() {
+            Some(_) => warnings
+                .iter()
+                .map(|it| holdfast_model::advice::without_tools(it))
+                .collect(),
+            None => warnings,
+        }
     }
 
     /// Creates a client from existing channels, one for each node.

@@ -35,7 +35,7 @@ pub enum ReadError {
     },
     /// No server responded before the deadline.
     #[error(
-        "no server responded{} (last: {last}); check that a majority of the nodes is running and that the context's endpoints are correct",
+        "no server responded{} (last: {last}); check that a majority of the nodes is running and can be reached",
         within(*waited)
     )]
     Unreachable {
@@ -46,7 +46,7 @@ pub enum ReadError {
     },
     /// Authentication failed: invalid or expired certificates, or the wrong cluster.
     #[error(
-        "the server and this client do not trust each other: {message}; use a context that the cluster issued for this client"
+        "the server and this client do not trust each other: {message}; check that both belong to the same cluster"
     )]
     Unauthorized {
         /// The cause.
@@ -114,7 +114,7 @@ pub enum WriteError {
     },
     /// Not applied: no server accepted the request before the deadline.
     #[error(
-        "no server accepted the write{} (last: {last}); nothing was written; check that a majority of the nodes is running and that the context's endpoints are correct",
+        "no server accepted the write{} (last: {last}); nothing was written; check that a majority of the nodes is running and can be reached",
         within(*waited)
     )]
     Unreachable {
@@ -125,7 +125,7 @@ pub enum WriteError {
     },
     /// Not applied: authentication failed.
     #[error(
-        "the server and this client do not trust each other: {message}; nothing was written; use a context that the cluster issued for this client"
+        "the server and this client do not trust each other: {message}; nothing was written; check that both belong to the same cluster"
     )]
     Unauthorized {
         /// The cause.
@@ -182,7 +182,7 @@ pub enum WatchError {
     },
     /// Authentication failed.
     #[error(
-        "the server and this client do not trust each other: {message}; use a context that the cluster issued for this client"
+        "the server and this client do not trust each other: {message}; check that both belong to the same cluster"
     )]
     Unauthorized {
         /// The cause.

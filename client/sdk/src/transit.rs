@@ -150,7 +150,7 @@ impl TransitClient {
         if version >= key.active {
             let step = match key.pending() {
                 Some((next, ..)) if next > version => {
-                    format!("wait until version {next} is active (`kvctl transit list`)")
+                    format!("wait until version {next} is active")
                 }
                 _ => format!("rotate {name}"),
             };

@@ -308,8 +308,9 @@ impl SecretsService {
             revision: meta.revision,
         };
         if state.sealed_version(key.as_bytes(), id.revision).is_none() {
-            return Err(Reason::NotPossible
-                .status(format!("{key} is not a secret; read it with `kvctl get`")));
+            return Err(Reason::NotPossible.status(format!(
+                "{key} is not a secret; read it as a plain value with `kvctl get`"
+            )));
         }
         Ok((id, meta))
     }

@@ -174,7 +174,7 @@ fn check_return(state: &State, id: &KeyId, lost: &LostKey) -> Result<(), Violati
             let purpose = stored::settings(state, name).map(|settings| settings.purpose);
             require(purpose == Some(CertificatePurpose::Encryption), || {
                 format!(
-                    "it can return only after `kvctl certificate issue {name} --purpose encryption`"
+                    "it can return only beside a new version; issue one with `kvctl certificate issue {name} --purpose encryption`"
                 )
             })
         }

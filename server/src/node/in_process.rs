@@ -9,8 +9,9 @@ use bytes::Bytes;
 use futures::{FutureExt as _, future::BoxFuture, stream};
 use holdfast_client::InProcess;
 use holdfast_kernel::{access::Caller, status::Reason};
+use holdfast_model::advice::without_tools;
 use holdfast_proto::{deadline, v1};
-use http::{Request, Response};
+use http::{HeaderMap, Request, Response};
 use http_body_util::{BodyExt as _, StreamBody};
 use hyper::body::Frame;
 use tokio::sync::{mpsc, oneshot};
@@ -81,19 +82,36 @@ async fn serve(
         },
         () = respond.closed() => return,
     };
-    let (head, mut body) = response.into_parts();
+    let (mut head, mut body) = response.into_parts();
+    remove_tools(&mut head.headers);
     let (frames, received) = mpsc::channel(QUEUED_FRAMES);
     drop(respond.send(Response::from_parts(head, body_of(received))));
     loop {
-        let frame = tokio::select! {
+        let mut frame = tokio::select! {
             biased;
             frame = body.frame() => frame,
             () = frames.closed() => return,
         };
+        if let Some(Ok(frame)) = &mut frame
+            && let Some(trailers) = frame.trailers_mut()
+        {
+            remove_tools(trailers);
+        }
         let is_last = !matches!(frame, Some(Ok(_)));
         if frames.send(frame).await.is_err() || is_last {
             return;
         }
+    }
+}
+
+/// The program shows a refusal to people who have none of our tools.
+fn remove_tools(headers: &mut HeaderMap) {
+    if headers.contains_key(MESSAGE)
+        && let Some(status) = Status::from_header_map(headers)
+    {
+        let reworded = Status::new(status.code(), without_tools(status.message()));
+        // Cannot fail: the message is percent-encoded.
+        drop(reworded.add_header(headers));
     }
 }
 
@@ -117,6 +135,7 @@ fn with_timeout(request: Request<Body>) -> (Duration, Request<Body>) {
     (timeout, Request::from_parts(head, body))
 }
 
+const MESSAGE: &str = "grpc-message";
 const RANGE: &str = "/holdfast.v1.Kv/Range";
 /// The message, the trailers and the end of a single response.
 const QUEUED_FRAMES: usize = 3;

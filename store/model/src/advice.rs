@@ -1,5 +1,9 @@
 //! Commands that messages advise, in a form that a person can paste into a shell.
 
+mod tools;
+
+pub use self::tools::without_tools;
+
 /// A word for the shell. Users choose the names in the commands of findings.
 pub fn quoted(word: &str) -> String {
     let is_plain =

@@ -39,7 +39,7 @@ pub enum CertificateError {
         why: String,
     },
     /// The file is protected by a password.
-    #[error("the file is protected; give its password with --password-file")]
+    #[error("the file is protected; give its password")]
     PasswordNeeded,
     /// The password is wrong, or the encryption is not supported.
     #[error("{0}")]
@@ -52,7 +52,7 @@ pub enum CertificateError {
     SeveralKeys(usize),
     /// A certificate without its key.
     #[error(
-        "there is a certificate but no private key; add its file with another --file, or export the certificate \
+        "there is a certificate but no private key; add the file of the key, or export the certificate \
          together with its key"
     )]
     NoKey,

@@ -58,7 +58,7 @@ pub trait Dial: Send + Sync + 'static {
 
 /// Why no channel to a peer could be created.
 #[derive(Debug, thiserror::Error)]
-#[error("no channel to {address} could be created: {why}")]
+#[error("no connection to {address} could be created: {why}")]
 pub struct DialError {
     /// The address of the peer.
     pub address: String,

@@ -464,7 +464,7 @@ async fn a_planned_ca_replacement_waits_for_clients_and_unavailable_nodes() {
     let shown = kvctl(&context, &["ca", "show"]).await.success();
     assert!(shown.contains("client/billing"), "{shown}");
     let status = kvctl(&context, &["status"]).await.success();
-    assert!(status.contains("with `kvctl ca replace`"), "{status}");
+    assert!(status.contains(": kvctl ca replace"), "{status}");
     let waits = kvctl(&context, replace).await;
     waits.fails(1, &["still trusted", "1 client"]);
     let renewed = issue(&cluster, "after").await;

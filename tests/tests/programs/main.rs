@@ -18,6 +18,7 @@ mod kvctl_safety;
 mod kvctl_secrets;
 mod listed;
 mod lock;
+mod messages;
 mod monitoring;
 mod new_project;
 mod operator_certificates;

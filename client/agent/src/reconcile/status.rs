@@ -200,7 +200,7 @@ fn describe(settings: &SetSettings, unpublished: &Unpublished) -> String {
     match unpublished {
         Unpublished::NotPushed(paths) => {
             format!(
-                "local changes were not pushed; `kvctl app push {name}` publishes them: {}",
+                "local changes were not pushed: {}; `kvctl app push {name}` publishes them",
                 list(paths)
             )
         }

@@ -78,7 +78,7 @@ pub enum AlertError {
     #[error("{0}")]
     Invalid(String),
     /// There is no receiver with this name.
-    #[error("there is no receiver {0}; see `kvctl alert list`")]
+    #[error("there is no receiver {0}")]
     Missing(ReceiverName),
     /// The write failed.
     #[error(transparent)]

@@ -135,7 +135,7 @@ impl ClusterClient {
         let all = self.client.nodes().all();
         let node = all.iter().find(|node| node.address() == endpoint);
         let node = node.ok_or_else(|| ReadError::Invalid {
-            message: format!("{endpoint} is not an endpoint of this cluster"),
+            message: format!("this client knows no node at {endpoint}"),
         })?;
         self.ask_local(node).await
     }

@@ -50,7 +50,7 @@ pub struct Finding {
     pub subject: String,
     /// When the responding node first saw it, in cluster time.
     pub since: Timestamp,
-    /// What is wrong.
+    /// What is wrong. It names none of Holdfast's tools, so a product can show it to its customers.
     pub description: String,
     /// The command that solves it, or that shows its cause.
     pub solution: String,

@@ -192,7 +192,7 @@ impl CertificatesClient {
             certificate: text(response.certificate),
             signing_request: text(response.signing_request),
             is_next: response.is_next,
-            warnings: response.warnings,
+            warnings: self.client.worded(response.warnings),
         })
     }
 

@@ -61,9 +61,7 @@ pub enum DecryptionError {
     #[error("the certificate could not be read: {0}")]
     Read(#[from] ReadError),
     /// There is no such certificate.
-    #[error(
-        "there is no certificate {0}; create it with `kvctl certificate issue {0} --purpose encryption`"
-    )]
+    #[error("there is no certificate {0}; issue or import one with the purpose encryption")]
     Missing(CertificateName),
     /// During an outage, the cache folder could not note the version, so nothing was encrypted.
     #[error("{0}")]

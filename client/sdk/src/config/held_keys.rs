@@ -268,7 +268,7 @@ impl HeldKeys {
                 Ok(KeyFate::Lost | KeyFate::Wanted) => {
                     if self.lost.insert(id.clone()) {
                         tracing::warn!(
-                            "the cluster lacks {id}, which data may need; see `kvctl check`"
+                            "the cluster lacks {id}, which data may need; see the finding key-lost"
                         );
                     }
                 }
@@ -384,8 +384,7 @@ fn keys_in(state: &SavedState) -> BTreeMap<KeyId, HeldKey> {
     state.view("").iter().filter_map(held).collect()
 }
 
-const UNREADABLE: &str = "may have the last copy of an encryption key, but is damaged or needs an earlier private key; start with \
-                          the earlier context, or delete the file if no key was lost";
+const UNREADABLE: &str = "may have the last copy of an encryption key, but is damaged or needs an earlier private key; start with that key, or delete the file if no key was lost";
 const REVIEW_INTERVAL: Duration = Duration::from_secs(2);
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// A cluster below this revision was never restored or recovered.

@@ -86,9 +86,7 @@ pub enum OverrideFormat {
 #[non_exhaustive]
 pub enum OverrideError {
     /// The file is not an override, or has a newer version.
-    #[error(
-        "it is not a valid emergency override: {0}; create a new one with `kvctl override sign`"
-    )]
+    #[error("it is not a valid emergency override: {0}; sign a new one")]
     Malformed(String),
     /// It is for another cluster.
     #[error("it is for cluster {found}, but this service belongs to {expected}")]
@@ -161,7 +159,7 @@ pub enum OverrideError {
     #[error("it could not be signed: {0}")]
     Signing(String),
     /// The CA certificate cannot be read.
-    #[error("the context's CA cannot be read: {0}")]
+    #[error("the CA of the signers cannot be read: {0}")]
     Authority(String),
     /// The context cannot be used.
     #[error(transparent)]

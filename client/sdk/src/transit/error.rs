@@ -20,11 +20,11 @@ pub enum TransitError {
     Open(#[from] KeptMirrorError),
     /// There is no such key.
     #[error(
-        "there is no key {0}; create it with `kvctl transit create {0}` or `create_if_absent`, or if it was lost, bring it back with `kvctl fleet return-keys` or `kvctl backup restore`"
+        "there is no key {0}; create it, or if it was lost, bring it back from a client that holds it or from a backup"
     )]
     Missing(TransitName),
     /// The name is taken.
-    #[error("the key {0} exists already; `kvctl transit rotate {0}` adds a version")]
+    #[error("the key {0} exists already; rotate it to add a version")]
     Exists(TransitName),
     /// The version was retired, or never existed.
     #[error(

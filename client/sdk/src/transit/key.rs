@@ -198,13 +198,13 @@ impl TransitKey {
         if !known.versions.contains_key(&known.active) {
             let name = &self.name;
             return Err(TransitError::NotPossible(format!(
-                "the active version of the key {name} was destroyed; add one with `kvctl transit rotate {name}`"
+                "the active version of the key {name} was destroyed; rotate the key to add one"
             )));
         }
         if !known.is_derived && !self.derivation_context.is_empty() {
             let name = &self.name;
             return Err(TransitError::NotPossible(format!(
-                "the key {name} would not bind the context; use associated data, or a key that was created with --derived"
+                "the key {name} would not bind the context; use associated data, or a derived key"
             )));
         }
         let (version, key) = (known.active, self.secret(known.active).await?);
@@ -257,7 +257,7 @@ impl TransitKey {
     ) -> Result<String, TransitError> {
         if let Some((waiting, ..)) = self.known()?.pending() {
             return Err(TransitError::NotPossible(format!(
-                "nothing was rewrapped, because version {waiting} still waits; see `kvctl transit show {}`",
+                "nothing was rewrapped, because version {waiting} still waits; repeat this when it is the active version of {}",
                 self.name
             )));
         }

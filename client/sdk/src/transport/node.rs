@@ -252,6 +252,12 @@ impl Nodes {
         Ok(Self::new(list, None))
     }
 
+    /// The replica in this process. It has no address, so errors give its name.
+    pub(crate) fn replica(name: &str, carrier: Carrier) -> Self {
+        let pool = ConnectionPool::new(1, move |_| carrier.clone());
+        Self::new(vec![Node::new(name.to_owned(), pool.into())], None)
+    }
+
     /// The agent, which stands for all nodes. No others are ever added.
     pub(crate) fn agent(socket: &Path, pool: ConnectionPool) -> Self {
         let address = socket.display().to_string();

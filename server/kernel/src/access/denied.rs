@@ -50,7 +50,7 @@ impl Denied {
                     "{author} may not {what}: {rule} denies it; nothing was changed, and no other role overrides it"
                 ),
                 None => format!(
-                    "{author} may not {what}: no rule allows it; nothing was changed. An administrator allows it with {}",
+                    "{author} may not {what}: no rule allows it; nothing was changed. An administrator can allow it with {}",
                     grant(author, &what.rule())
                 ),
             },
@@ -67,7 +67,7 @@ impl Denied {
         Self::new(
             b"",
             format!(
-                "{author} may not {} anything: no rule allows it; nothing was changed. An administrator allows it with {}",
+                "{author} may not {} anything: no rule allows it; nothing was changed. An administrator can allow it with {}",
                 capabilities.join(" or "),
                 grant(author, &rule)
             ),

@@ -173,7 +173,7 @@ fn judge(objections: &[Objection], write: &Write) -> Result<String, Status> {
         more => format!("; and {more} more"),
     };
     Err(Reason::Schema.status(format!(
-        "{}{more}; correct the values, or use `kvctl` with --force to write them anyway",
+        "{}{more}; correct the values (or write them anyway with `kvctl` and --force)",
         shown.join("; ")
     )))
 }
@@ -204,7 +204,8 @@ pub(super) fn objections(context: &NodeContext, write: &Write) -> Result<Vec<Str
             .err()
             .map(|failure| Status::from(failure).message().to_owned());
         let objections = review.objections(context).into_iter();
-        let objections = objections.map(|it| format!("{}; --force writes it anyway", it.message));
+        let objections =
+            objections.map(|it| format!("{}; `kvctl` with --force writes it anyway", it.message));
         Ok(broken.into_iter().chain(objections).collect())
     })
 }

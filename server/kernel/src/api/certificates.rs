@@ -70,7 +70,7 @@ pub fn held_by_generation(
 ) -> Result<Arc<CertificateAuthority>, Status> {
     context.ca_of_generation(generation).ok_or_else(|| {
         Reason::NoAuthority.status(
-            "this node does not have the key of the cluster CA; send the request to a voter, or run `kvctl ca replace` if none has it",
+            "this node does not have the key of the cluster CA; send the request to a voter, or if none has it, replace the CA with `kvctl ca replace`",
         )
     })
 }

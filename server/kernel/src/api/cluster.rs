@@ -107,7 +107,8 @@ impl Cluster for ClusterService {
             {
                 break replica;
             }
-            let pending = "the removal of a member is not complete; retry, or check `kvctl status`";
+            let pending =
+                "the removal of a member is not complete; retry (or check `kvctl status`)";
             deadline::pause(deadline, Reason::NoQuorum.status(pending)).await?;
         };
         if permit.is_empty() {

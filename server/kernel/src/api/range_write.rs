@@ -110,8 +110,8 @@ impl RangeWrite {
         let mut parts = divide(plan);
         if parts.len() > 1 && !self.in_batches {
             return Err(Reason::TooMany.status(format!(
-                "{keys} keys differ, and one revision changes at most {} keys and {} MiB; nothing was changed; use the \
-                 newest `kvctl`, which writes batches, or narrower prefixes one after the other",
+                "{keys} keys differ, and one revision changes at most {} keys and {} MiB; nothing was changed; use \
+                 narrower prefixes one after the other (or the newest `kvctl`, which writes batches)",
                 limits::TRANSACTION_OPERATIONS,
                 limits::REQUEST_BYTES >> 20,
             )));

@@ -177,8 +177,8 @@ fn open(
 
 fn pruned(to: Revision) -> Status {
     Reason::Compacted.status(format!(
-        "a version of revision {to} was compacted; nothing was changed; choose a later revision from `kvctl history`, or \
-         use `kvctl backup restore`"
+        "a version of revision {to} was compacted; nothing was changed; choose a later revision (see `kvctl history`), or \
+         restore the keys from a backup with `kvctl backup restore`"
     ))
 }
 

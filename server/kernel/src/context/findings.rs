@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 pub use holdfast_model::advice::quoted;
-use holdfast_model::{condition::Condition, finding::Severity, record::Violation};
+use holdfast_model::{
+    advice::without_tools, condition::Condition, finding::Severity, record::Violation,
+};
 use holdfast_proto::{Key, v1};
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -17,6 +19,7 @@ pub struct Finding {
     pub subject: String,
     /// Cluster time. Set by [`Findings::replace`].
     pub since_ms: u64,
+    /// What is wrong. It names no tool, because a product may show it to its customers.
     pub description: String,
     /// The command that solves it, or that shows its cause.
     pub solution: String,
@@ -50,6 +53,7 @@ impl Finding {
     /// The subject of findings about no particular node.
     pub const CLUSTER: &str = "cluster";
 
+    /// The description may quote the messages of nodes and clients. It loses the commands that those advise.
     pub fn new(
         id: &'static str,
         severity: Severity,
@@ -63,7 +67,7 @@ impl Finding {
             severity,
             subject: subject.into(),
             since_ms: 0,
-            description: description.into(),
+            description: without_tools(&description.into()),
             solution: solution.into(),
             visibility: Visibility::All,
         }

@@ -56,7 +56,7 @@ pub(crate) async fn at_leader<'a, R>(
         }
         if Instant::now() >= deadline {
             return Err(Reason::NoQuorum
-                .status("no leader responded in time; retry, or check `kvctl status`"));
+                .status("no leader responded in time; retry (or check `kvctl status`)"));
         }
         tokio::select! {
             _ = leaderships.changed() => {}

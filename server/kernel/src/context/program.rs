@@ -40,5 +40,6 @@ impl Program {
 }
 
 const OTHER_RECOVERY_KEY: &str = "the cluster keeps another recovery key, so the given recovery secret does not open its \
-    backups; start with the secret of that key, or without one if it has shares. To change to the given secret, a program calls \
-    `Embedded::replace_recovery_key`; with `kvd`, get new shares from `kvctl keyring init-recovery --replace`";
+    backups; start with the secret of that key, or without one if it has shares. To change to the given secret, replace the \
+    recovery key (a program calls `Embedded::replace_recovery_key`, and for `kvd` you get new shares from `kvctl keyring \
+    init-recovery --replace`)";

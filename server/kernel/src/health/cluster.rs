@@ -63,12 +63,12 @@ fn ca_rotation(state: &State) -> Option<Finding> {
     let cause = state.next_authority()?.cause.as_ref()?;
     let removed = cause.member.and_then(|member| state.member(member));
     let why = removed.map_or_else(String::new, |member| format!(" because of {}", member.name));
-    let how = match &*cause.author {
-        EMBEDDED => "client.cluster().retire_authority",
+    let solution = match &*cause.author {
+        EMBEDDED => "call client.cluster().retire_authority in the program",
         _ => "kvctl ca replace",
     };
     let description = format!(
-        "the cluster CA is being replaced{why}; the old one is trusted until {} completes this with `{how}`",
+        "the cluster CA is being replaced{why}; the old one is trusted until {} completes this",
         cause.author
     );
     Some(Finding::new(
@@ -76,7 +76,7 @@ fn ca_rotation(state: &State) -> Option<Finding> {
         Warning,
         Finding::CLUSTER,
         description,
-        "kvctl ca replace",
+        solution,
     ))
 }
 
@@ -86,8 +86,7 @@ fn overrides(state: &State, now: Timestamp) -> Option<Finding> {
         1 => "one instance uses".to_owned(),
         count => format!("{count} instances use"),
     };
-    let description =
-        format!("{count} an emergency override instead of the stored values; see `kvctl fleet`");
+    let description = format!("{count} an emergency override instead of the stored values");
     Some(Finding::new(
         "override-active",
         Warning,

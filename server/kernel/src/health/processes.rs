@@ -44,9 +44,9 @@ fn unlisted(v1::Member { name, address, .. }: &v1::Member) -> Finding {
         name,
         format!(
             "{name} ({address}) is not in the list of the replicas, but still counts as a voter; give all replicas the same \
-             list, and if {name} is gone for good, remove it, in a program with `client.cluster().remove`"
+             list, and if {name} is gone for good, remove it"
         ),
-        format!("kvctl member remove {name}"),
+        format!("kvctl member remove {name} # or in a program: client.cluster().remove"),
     )
 }
 

@@ -172,8 +172,8 @@ async fn raise(context: &NodeContext, dir: &NodeDir, why: &str) {
     context.fence.settled.cancel();
 }
 
-const FORKED: &str = "this node has committed other writes than most other nodes, so it serves no requests; back it up with \
-     `kvctl backup create --node`, or with `kvd recover --dir DIR --save FILE` once it is stopped; then remove the member and join it again";
+const FORKED: &str = "this node has committed other writes than most other nodes, so it serves no requests; back it up \
+     (`kvctl backup create --node`, or `kvd recover --dir DIR --save FILE` once it is stopped); then remove the member and join it again";
 const SECOND_CLUSTER: &str = "this node has returned to a time before other members joined, and has committed \
      other writes than they, so it serves no requests; keep its folder, remove the member and join it again";
 /// The store keeps the hash of every index that is a multiple of this.

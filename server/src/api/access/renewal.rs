@@ -41,7 +41,7 @@ pub(super) async fn renew(
     let (identity, shown) = (&certificate.identity, certificate.shown);
     if certificate.root_of.is_some() {
         return Err(Reason::NotPossible.status(format!(
-            "only its own node issues certificates to {identity}; nothing was renewed, run kvctl there"
+            "only its own node issues certificates to {identity}; nothing was renewed; run `kvctl` there"
         )));
     }
     cluster_version::require(context, MACHINES, "a renewal", deadline).await?;

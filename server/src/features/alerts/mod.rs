@@ -65,7 +65,9 @@ impl Feature for Alerts {
     fn findings(&self, survey: &Survey<'_>) -> Vec<Finding> {
         let mut all = rules::findings(&survey.context.keys, survey.state);
         all.extend(findings(survey.context, survey.state));
-        all.extend(no_receiver(survey));
+        if cfg!(feature = "alerts") {
+            all.extend(no_receiver(survey));
+        }
         all
     }
 }
@@ -161,7 +163,7 @@ fn problem(context: &NodeContext, state: &State, name: &ReceiverName) -> Option<
     }
     if let Err(why) = stored::rule(state, name) {
         return Some(format!(
-            "the default rule applies until `kvctl alert rule {name}` replaces the invalid one: {why}"
+            "the default rule applies, because its own is invalid: {why}; replace it with `kvctl alert rule {name}`"
         ));
     }
     Some(ledgers(context).merged(state, name).0.failure?.why)

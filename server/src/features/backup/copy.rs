@@ -29,7 +29,7 @@ impl CopyCommands {
     pub(super) async fn required_names(&self) -> Result<Vec<String>, String> {
         let names = Some(self.names().await?).filter(|names| !names.is_empty());
         names.ok_or_else(|| {
-            format!("this node has no copy command, so no backup was made; add one to {FILE} in its folder, or choose a node with --node")
+            format!("this node has no copy command, so no backup was made; add one to {FILE} in its folder, or choose another node with `kvctl backup create --node`")
         })
     }
 

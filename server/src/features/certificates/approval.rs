@@ -32,8 +32,8 @@ pub(crate) fn check(state: &State, name: &CertificateName, part: Part) -> Result
         return Ok(());
     }
     Err(Reason::NotPossible.status(format!(
-        "{} was changed since {name} was issued, or the service CA was destroyed, so it is not renewed; repeat `kvctl certificate issue {name}` or \
-         `kvctl certificate request {name} --issuer ISSUER` with the names that it needs",
+        "{} was changed since {name} was issued, or the service CA was destroyed, so it is not renewed; issue or request it \
+         again with the names that it needs (`kvctl certificate issue {name}` or `kvctl certificate request {name} --issuer ISSUER`)",
         name.key(part)
     )))
 }

@@ -97,10 +97,10 @@ pub(crate) fn review_destruction(
     let is_in_use = destruction.is_current && records::kind(review.before, key).is_some();
     require(!is_in_use || destruction.intent != Intent::Ordinary, || {
         if *key == name.key(Part::RequestKey) {
-            format!("a signing request is pending; use `kvctl certificate cancel {name}`")
+            format!("a signing request is pending; cancel it with `kvctl certificate cancel {name}`")
         } else {
             format!(
-                "{name} needs this key; renew {name} and destroy the older version, or use `kvctl certificate destroy {name}`"
+                "{name} needs this key; renew {name} and destroy the older version, or destroy all versions with `kvctl certificate destroy {name}`"
             )
         }
     })
@@ -163,7 +163,7 @@ fn check_keys_kept(review: &Review<'_>, name: &CertificateName) -> Result<(), Vi
     let ends_ca = before == Some(Purpose::Ca) && after.is_some_and(|it| it != Purpose::Ca);
     require(!ends_ca || had.is_empty(), || {
         format!(
-            "{name} has the key of a CA; use another name, or first run `kvctl certificate destroy {name}`"
+            "{name} has the key of a CA; use another name, or first destroy it with `kvctl certificate destroy {name}`"
         )
     })?;
     for (key, _) in had
@@ -173,13 +173,15 @@ fn check_keys_kept(review: &Review<'_>, name: &CertificateName) -> Result<(), Vi
         let is_previous =
             certificate::of_part(key).is_some_and(|(_, version)| version.starts_with("previous/"));
         require(!is_ca || after.is_some(), || {
-            format!("services depend on {name}, which only `kvctl certificate destroy` removes")
+            format!(
+                "services depend on {name}; to remove it, destroy the certificate with `kvctl certificate destroy`"
+            )
         })?;
         require(
             !is_encryption && (!is_previous || before == Some(Purpose::Ca)),
             || {
                 format!(
-                    "data may be encrypted for {key}, which only `kvctl certificate retire` and `destroy` remove; `kvctl \
+                    "data may be encrypted for {key}, so it must be retired or destroyed (`kvctl certificate retire` or `destroy`); `kvctl \
                  certificate rollback` returns to an earlier version and keeps it"
                 )
             },

@@ -49,7 +49,7 @@ pub(super) fn review_destruction(
         });
         require(outdated.is_none(), || {
             format!(
-                "a client may still encrypt with this version; start those that `kvctl fleet {0}` shows as behind, or remove them \
+                "a client may still encrypt with this version; start those that are behind (see `kvctl fleet {0}`), or remove them \
                  with `kvctl fleet forget {0} --identity IDENTITY`",
                 name.prefix()
             )
@@ -60,7 +60,7 @@ pub(super) fn review_destruction(
             && key.versions.keys().next() == Some(&version);
         require(is_removal, || {
             format!(
-                "this version is in use; run `kvctl transit rotate {name}`, rewrap its data and retire it, or remove the key with \
+                "this version is in use; add a version with `kvctl transit rotate {name}`, rewrap its data and retire it, or remove the key with \
                  `kvctl transit retire {name} all`"
             )
         })
@@ -133,7 +133,7 @@ pub(super) fn check_number(
     };
     let written = digest_of(review.keys, review.after, name, version)?;
     require(written.is_none_or(|it| it == destroyed), || {
-        "a destroyed version has had this number; use the newest `kvctl`, or another name"
+        "a destroyed version has had this number; use another name (or the newest `kvctl`)"
             .to_owned()
     })
     .map_err(broken(&name.version_key(version)))

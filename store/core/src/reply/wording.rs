@@ -32,7 +32,7 @@ pub(super) fn of(cause: Cause<'_>) -> Wording {
         }
         Cause::LastAdmin => {
             "no identity with a certificate could change roles and grants afterwards; nothing was changed; first \
-             create another administrator: `kvctl identity issue NAME`, `kvctl grant add NAME admin`"
+             create another administrator (`kvctl identity issue NAME`, `kvctl grant add NAME admin`)"
         }
         Cause::TooManyRoles(count) => {
             &format!("the limit of {count} roles is reached; remove one first")
@@ -63,6 +63,9 @@ pub(super) fn of(cause: Cause<'_>) -> Wording {
         ),
         Cause::EnrolmentOfRevoked(identity) => {
             &format!("{identity} was revoked permanently; choose another name")
+        }
+        Cause::NoSignInToken => {
+            "the token is not for sign-ins; ask an administrator for a new one (`kvctl identity token --sign-in`)"
         }
         Cause::SignInOfRevoked(identity) => {
             &format!("{identity} was revoked permanently; this account needs another name")
@@ -95,7 +98,7 @@ pub(super) fn of(cause: Cause<'_>) -> Wording {
              init-recovery`"
         }
         Cause::SharesUnverified => {
-            "secrets are refused until the recovery shares are verified; run `kvctl keyring verify-recovery`"
+            "secrets are refused until the recovery shares are verified; verify them with `kvctl keyring verify-recovery`"
         }
         Cause::EpochOutOfOrder(epoch, newest) => &format!(
             "epoch {epoch} cannot follow epoch {newest}; nothing was changed; repeat the rotation"

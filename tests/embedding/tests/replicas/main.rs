@@ -9,6 +9,7 @@ mod faults;
 mod guest;
 mod history;
 mod later_life;
+mod messages;
 mod one_cluster;
 mod openssl;
 mod panics;

@@ -134,8 +134,14 @@ impl Import {
                 password = Some(Zeroizing::new(typed));
                 file = read(password.as_ref());
             }
-            let file =
-                file.map_err(|error| CommandError::failed(format!("{}: {error}", path.display())))?;
+            let file = file.map_err(|error| {
+                let option = if error.needs_password() {
+                    " with --password-file"
+                } else {
+                    ""
+                };
+                CommandError::failed(format!("{}: {error}{option}", path.display()))
+            })?;
             all.certificates.extend(file.certificates);
             let keys = all.key.as_ref().zip(file.key.as_ref());
             if keys.is_some_and(|(one, other)| one.public_key() != other.public_key()) {

@@ -168,6 +168,7 @@ impl From<AlertError> for CommandError {
         match error {
             AlertError::Write(error) => error.into(),
             AlertError::Invalid(why) => Self::usage(format!("{why}; nothing was changed")),
+            AlertError::Missing(_) => Self::failed(format!("{error}; see `kvctl alert list`")),
             other => Self::failed(other.to_string()),
         }
     }

@@ -13,7 +13,10 @@ use holdfast_client::{
     self as sdk, Capability, Client, ClusterHealth, Finding, Limit, MemberStatus, NodeId,
     ReadError, Role, Timestamp,
 };
-use holdfast_model::condition::{Assessment, Condition};
+use holdfast_model::{
+    advice::without_tools,
+    condition::{Assessment, Condition},
+};
 
 use self::json::status_json;
 use super::{findings, member::role_name};
@@ -304,7 +307,7 @@ fn problems(status: &sdk::Status, failed: &[(String, ReadError)]) -> Vec<String>
             && !status
                 .problems
                 .iter()
-                .any(|known| known.contains(&member.problem))
+                .any(|known| without_tools(known).contains(&without_tools(&member.problem)))
         {
             add(format!("{name}: {}", member.problem));
         }

@@ -131,7 +131,7 @@ impl BackupClient {
             ),
             keys: keys.collect(),
             objections: response.objections,
-            warnings: response.warnings,
+            warnings: self.client.worded(response.warnings),
             backup_revision: response.backup_revision,
             backup_at: Timestamp::from_millis(response.backup_at_ms),
         })

@@ -31,7 +31,7 @@ impl Client {
 
     fn local_key(&self) -> io::Result<SymmetricKey> {
         let missing =
-            || io::Error::other("the context has no private key; use one with a certificate");
+            || io::Error::other("this client has no private key; use one with a certificate");
         self.cache_key().ok_or_else(missing)
     }
 }

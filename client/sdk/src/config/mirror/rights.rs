@@ -58,7 +58,11 @@ pub(super) async fn follow(client: &Client, shared: &Shared, changed: &Notify) {
                 has_changed = true;
                 changed.notify_one();
             } else {
-                lost.get_or_insert_with(|| format!("this identity may no longer reveal {key}; give its role the right again (`kvctl role set`)"));
+                lost.get_or_insert_with(|| {
+                    format!(
+                        "this identity may no longer reveal {key}; give its role the right again"
+                    )
+                });
             }
         }
         if std::mem::replace(&mut *shared.lost_right.lock(), lost.clone()) != lost {

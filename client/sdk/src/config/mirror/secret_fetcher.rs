@@ -201,7 +201,7 @@ impl SecretFetcher {
             return Err(ReadError::Refused {
                 reason: Reason::Reverted,
                 message: format!(
-                    "the cluster no longer has this version of {}; see `kvctl status`",
+                    "the cluster no longer has this version of {}; see the findings of the cluster",
                     entry.key
                 ),
             });

@@ -80,7 +80,7 @@ pub enum ConfigError {
     Cache(String),
     /// The CA for the signatures of overrides is not known.
     #[error(
-        "this client has no context with the CA of the signers of overrides; provide its certificate \
+        "this client does not know the CA of the signers of overrides; provide its certificate \
          with `override_authority`"
     )]
     OverrideAuthority,

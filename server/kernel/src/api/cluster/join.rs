@@ -191,7 +191,7 @@ fn check_name_is_free(
         match others.find(|other| other.name == *name) {
             None => Ok(()),
             Some(other) => Err(Reason::NameTaken.status(format!(
-                "member {} already has the name {name}; choose another name with --name or `Embedded::name`, or remove that member first",
+                "member {} already has the name {name}; choose another name, or remove that member first",
                 other.id
             ))),
         }
@@ -215,7 +215,7 @@ fn check_version(context: &NodeContext, found: u32) -> Result<(), Status> {
         return Ok(());
     }
     Err(Reason::NotPossible.status(
-        "the new node runs an older version of kvd, which cannot apply the log of this cluster; install the \
+        "the new node runs an older version, which cannot apply the log of this cluster; install the \
          version of the other nodes on it and join again",
     ))
 }

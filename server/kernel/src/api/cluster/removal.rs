@@ -148,7 +148,7 @@ async fn until_left_behind(
         if Instant::now() >= deadline {
             return Err(Reason::Deadline.status(
                 "the member is removed, but the keyring has no epoch without it yet; the leader keeps \
-                 trying, see `kvctl keyring status`; repeat the request for the report",
+                 trying (see `kvctl keyring status`); repeat the request for the report",
             ));
         }
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -57,8 +57,8 @@ pub(super) async fn verify(
             }
             let mut status = Status::failed_precondition(format!(
                 "the cluster no longer has the history that this client saw up to revision {revision}, as after a return \
-                 of all nodes to snapshots; to use its present state, save what only clients have (see `kvctl status`), then run \
-                 `kvctl fleet accept-revert`"
+                 of all nodes to snapshots; to use its present state, save what only clients have (see `kvctl status`), then accept \
+                 the revert with `kvctl fleet accept-revert`"
             ));
             status.metadata_mut().insert(
                 REASON,

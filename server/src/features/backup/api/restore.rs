@@ -317,7 +317,7 @@ fn was_destroyed(state: &State, key: &Key, then: &Entry) -> bool {
 fn needs_shares() -> Status {
     invalid(
         "the cluster lacks the key of this backup, as after a recovery that has dropped its history; nothing was changed; \
-         give the recovery shares of its time with --shares-file",
+         give the recovery shares of its time with `kvctl backup restore --shares-file`",
     )
 }
 

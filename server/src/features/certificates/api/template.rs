@@ -83,7 +83,7 @@ pub(super) fn requested(
     }
     if settings.names.is_empty() && purpose == Purpose::Tls {
         return Err(invalid(
-            "a certificate for TLS needs the names that clients connect to; add --dns or --ip",
+            "a certificate for TLS needs the names that clients connect to; add a host name or an address (--dns or --ip of `kvctl`)",
         ));
     }
     Ok(template)

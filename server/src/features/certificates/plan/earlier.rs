@@ -111,7 +111,7 @@ impl Planner<'_> {
             return Ok(Some(format!("{what}; it is now stored again")));
         }
         Err(Reason::Destroyed.status(format!(
-            "{what}; nothing was changed. Use a new key, or add --force to encrypt with this one again"
+            "{what}; nothing was changed. Use a new key (or add --force in `kvctl` to encrypt with this one again)"
         )))
     }
 

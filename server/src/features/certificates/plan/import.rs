@@ -68,7 +68,7 @@ impl Planner<'_> {
         if is_tls_assumed && may_be_for_data(&chain) {
             warnings.push(
                 "this certificate has no host names, but is stored for TLS, so each version replaces the key of the one before; \
-                 to encrypt data, import it with --purpose encryption, and otherwise with --purpose tls".to_owned(),
+                 to encrypt data, import it for encryption, and otherwise for TLS (--purpose encryption or --purpose tls in `kvctl`)".to_owned(),
             );
         }
         let mut change = self.replace(
@@ -280,7 +280,7 @@ impl Planner<'_> {
             && !allows_tls(&chain)
         {
             return Err(invalid(
-                "the key usages of this certificate do not allow TLS; request another one, or give its --purpose",
+                "the key usages of this certificate do not allow TLS; request another one, or name its purpose (--purpose in `kvctl`)",
             ));
         }
         warnings.extend(losses(present.as_ref(), &chain, settings.purpose));
@@ -309,9 +309,9 @@ pub(super) fn losses(
     if purpose == Purpose::Tls && suits_data_better(next) {
         let warning = if present.is_some_and(suits_data_better) {
             "this certificate is stored for TLS, so it keeps no earlier key; if data needs that key, import the earlier version \
-             again with --purpose encryption, and then this one"
+             again for encryption (--purpose encryption in `kvctl`), and then this one"
         } else {
-            "this certificate is stored for TLS, so the next version replaces its key; to encrypt data, it needs --purpose encryption"
+            "this certificate is stored for TLS, so the next version replaces its key; to encrypt data, import it for encryption (--purpose encryption in `kvctl`)"
         };
         warnings.push(warning.to_owned());
     }

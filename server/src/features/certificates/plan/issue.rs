@@ -62,7 +62,7 @@ impl Planner<'_> {
             .find(|usage| settings.purpose == Purpose::Tls && is_needed(usage))
         {
             return Err(invalid(format!(
-                "the service CA may not issue certificates for {usage}; use --usage, or import another CA"
+                "the service CA may not issue certificates for {usage}; choose another usage (--usage in `kvctl`), or import another CA"
             )));
         }
         // A root is not part of what a server presents.

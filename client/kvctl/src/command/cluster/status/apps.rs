@@ -1,7 +1,10 @@
 //! The apps and services in the output of `status`.
 
 use holdfast_client::Finding;
-use holdfast_model::condition::{Assessment, Condition};
+use holdfast_model::{
+    advice::without_tools,
+    condition::{Assessment, Condition},
+};
 
 use crate::{command::condition, error::CommandError, output::Output};
 
@@ -31,7 +34,7 @@ pub(super) fn show(
     let is_finding = |it: &Assessment| {
         findings
             .iter()
-            .any(|finding| finding.description == it.reason)
+            .any(|finding| without_tools(&finding.description) == without_tools(&it.reason))
     };
     assessments
         .iter()

@@ -229,7 +229,7 @@ impl Returns<'_> {
         };
         Err(Reason::NotPossible.status(format!(
             "the encryption certificate {name} {what}; nothing was changed. Its versions can return beside a new one: import \
-             one, or run `kvctl certificate issue {name} --purpose encryption`, and repeat the restore"
+             one, or issue one with `kvctl certificate issue {name} --purpose encryption`, and repeat the restore"
         )))
     }
 

@@ -1,0 +1,173 @@
+//! No finding's description and no error of an embedded client names a tool, a context, an endpoint or a channel.
+//!
+//! Most findings need a fault, and many quote an error. So this test reads every text in the code that can become part of one.
+
+use std::{fs, path::Path};
+
+use holdfast_model::advice::without_tools;
+
+#[test]
+fn no_text_shows_a_tool_to_the_customers_of_a_product() {
+    let mut found = Vec::new();
+    for folder in ["server/kernel/src", "server/src", "store", "client/sdk/src"] {
+        check(folder, &mut found);
+    }
+    assert!(
+        found.is_empty(),
+        "in the server, put the whole command in backticks; in the SDK, leave it out:\n{}",
+        found.join("\n")
+    );
+}
+
+/// Checks a file or a folder, whose path begins at the repository.
+fn check(path: &str, found: &mut Vec<String>) {
+    if path.contains("tests") || NEVER_SHOWN.iter().any(|it| path.starts_with(it)) {
+        return;
+    }
+    let full = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path);
+    if full.is_dir() {
+        for entry in fs::read_dir(full).unwrap() {
+            let name = entry.unwrap().file_name();
+            check(&format!("{path}/{}", name.display()), found);
+        }
+    } else if path.ends_with(".rs") {
+        let source = fs::read_to_string(full).unwrap();
+        let code = source.split("#[cfg(test)]\nmod tests {").next().unwrap();
+        // These errors arise in the caller's process, so no node rewords them.
+        let is_local = path.starts_with("client/") || path.starts_with("store/pki/");
+        for text in string_literals(code) {
+            let shown = if is_local {
+                text.clone()
+            } else {
+                without_tools(&text)
+            };
+            let is_exempt = is_solution(&text) || EXEMPT.iter().any(|it| text.contains(it));
+            if is_for_operators(&shown) && !is_exempt {
+                found.push(format!("{path}: {shown}"));
+            }
+        }
+    }
+}
+
+fn is_for_operators(text: &str) -> bool {
+    let is_part_of_word = |it: char| it.is_alphanumeric() || "-_/.{}".contains(it);
+    let mut words = text.split(|it| !is_part_of_word(it));
+    let is_sentence = text.trim().matches(' ').count() > 1;
+    is_sentence
+        && words.any(|word| is_flag(word) || WORDS.contains(&word.trim_end_matches(['s', '.'])))
+}
+
+fn is_flag(word: &str) -> bool {
+    word.strip_prefix("--")
+        .is_some_and(|name| name.starts_with(char::is_alphabetic))
+}
+
+/// The solution of a finding is a command line, perhaps with a comment.
+fn is_solution(text: &str) -> bool {
+    let programs = [
+        "kvctl ",
+        "systemctl ",
+        "journalctl ",
+        "ss ",
+        "editor ",
+        "scp ",
+    ];
+    programs.iter().any(|it| text.starts_with(it)) || text.contains(" # ")
+}
+
+/// With their continued lines joined. Other escapes stay as they are.
+fn string_literals(mut code: &str) -> Vec<String> {
+    let mut literals = Vec::new();
+    while let Some(first) = code.chars().next() {
+        let length = if code.starts_with("//") {
+            code.find('\n').unwrap_or(code.len())
+        } else if let Some((open, close)) = RAW.iter().find(|(open, _)| code.starts_with(open)) {
+            let (text, _) = code[open.len()..].split_once(close).unwrap();
+            literals.push(text.to_owned());
+            open.len() + text.len() + close.len()
+        } else if let Some(quote) = ["'\"'", "'\\\"'"].iter().find(|it| code.starts_with(**it)) {
+            quote.len()
+        } else if first == '"' {
+            let text = until_closing_quote(&code[1..]);
+            literals.push(text.split("\\\n").map(str::trim_start).collect());
+            text.len() + 2
+        } else {
+            first.len_utf8()
+        };
+        code = &code[length..];
+    }
+    literals
+}
+
+fn until_closing_quote(text: &str) -> &str {
+    let mut is_escaped = false;
+    let end = text.find(|character| {
+        let is_end = character == '"' && !is_escaped;
+        is_escaped = character == '\\' && !is_escaped;
+        is_end
+    });
+    &text[..end.unwrap()]
+}
+
+/// The delimiters of raw strings.
+const RAW: [(&str, &str); 2] = [("r\"", "\""), ("r#\"", "\"#")];
+const WORDS: [&str; 8] = [
+    "kvctl",
+    "kvd",
+    "kvagent",
+    "systemctl",
+    "journalctl",
+    "context",
+    "endpoint",
+    "channel",
+];
+
+/// The beginnings of paths.
+const NEVER_SHOWN: &[&str] = &[
+    // The program `kvd`, and what happens before a node runs.
+    "server/src/cli",
+    "server/src/http",
+    "server/src/setup",
+    "server/src/features/recovery/re",
+    "server/kernel/src/dir/configuration.rs",
+    "server/kernel/src/dir/error.rs",
+    "server/kernel/src/dir/node_key.rs",
+    // Clients on the network.
+    "client/sdk/src/client/discovery.rs",
+    "client/sdk/src/client/renewal.rs",
+    "client/sdk/src/context",
+    "client/sdk/src/error/connect.rs",
+    "client/sdk/src/identity",
+    "client/sdk/src/reason.rs",
+    "client/sdk/src/transport",
+    "server/kernel/src/gate/authentication.rs",
+    "server/src/api/access/renewal.rs",
+    // What `kvctl app` and `kvctl service` say about their own options.
+    "store/model/src/app/definition.rs",
+    "store/model/src/service/event.rs",
+    "store/model/src/service/maintenance.rs",
+    // Root's access to files, systemd, and the labels of cryptography.
+    "store/os/src/guarded_fs",
+    "store/os/src/systemctl.rs",
+    "store/seal/src/known_answers.rs",
+    "store/seal/src/protector.rs",
+    "store/seal/src/transit.rs",
+];
+
+/// Parts of texts.
+const EXEMPT: &[&str] = &[
+    // Pieces of solutions and commands.
+    "if no data needs it, kvctl",
+    "if the files were not the cause: kvctl",
+    "{before} --allow",
+    // The context from which a named key derives its key.
+    "bind the context",
+    "associated data, or another context",
+    "'context' for key derivation",
+    // For clients on the network.
+    "not to the requested one",
+    "next to `agent`",
+    // An alert, and a statement of an invariant.
+    "more: see kvctl status",
+    "one channel is enough",
+];
