@@ -29,7 +29,7 @@ use tonic::transport::Channel;
 use self::{call::Call, discovery::Discovery, earlier_mirrors::EarlierMirrors, outage::Outage};
 use crate::{
     ClientOptions, ConnectError, Context, ReadRouting,
-    config::key_marks::AllMarks,
+    config::{cache::ReplicaCaches, key_marks::AllMarks},
     context::srv_name,
     transport::{
         carrier::{Carrier, InProcess},
@@ -99,6 +99,8 @@ struct Replica {
     /// Several may run on one host.
     name: String,
     node: Arc<dyn InProcess>,
+    /// `None` on a witness, which has no key for them.
+    caches: Option<Arc<ReplicaCaches>>,
 }
 
 impl Client {
@@ -179,19 +181,23 @@ impl Client {
             .expect("one channel is enough")
     }
 
-    /// The client of an embedded replica, which provides the key for caches.
+    /// The client of an embedded replica, which provides the default caches and the key for all others.
     #[doc(hidden)]
     pub fn of_replica(
         node: Arc<dyn InProcess>,
         name: &str,
         cluster: &str,
-        cache_key: Option<SymmetricKey>,
+        caches: Option<Arc<ReplicaCaches>>,
     ) -> Self {
         let nodes = Nodes::replica(name, Carrier::InProcess(Arc::clone(&node)));
+        let cache_key = caches.as_deref().map(ReplicaCaches::key);
         let options = ClientOptions::default();
         let client = Self::new(nodes, options, cluster.to_owned(), cache_key);
         let name = name.to_owned();
-        client.inner.replica.get_or_init(|| Replica { name, node });
+        client
+            .inner
+            .replica
+            .get_or_init(|| Replica { name, node, caches });
         client
     }
 
@@ -204,6 +210,10 @@ impl Client {
 
     pub(crate) fn replica_name(&self) -> Option<&str> {
         Some(&self.inner.replica.get()?.name)
+    }
+
+    pub(crate) fn replica_caches(&self) -> Option<&ReplicaCaches> {
+        self.inner.replica.get()?.caches.as_deref()
     }
 
     pub(crate) fn in_process(&self) -> Option<&dyn InProcess> {
@@ -392,7 +402,8 @@ impl Client {
     }
 
     pub(crate) fn key_marks(&self) -> &AllMarks {
-        &self.inner.key_marks
+        self.replica_caches()
+            .map_or(&self.inner.key_marks, ReplicaCaches::marks)
     }
 
     pub(crate) fn nodes(&self) -> &Nodes {

@@ -125,11 +125,11 @@ pub mod testing {
 #[doc(hidden)]
 pub use {holdfast_os::guarded_fs, holdfast_proto::coalescing_writer};
 
-/// The last good state, for the agent's sets and commands.
+/// The last good state, for the agent's sets and commands, and for embedded replicas.
 #[doc(hidden)]
 pub mod last_good {
     pub use crate::config::{
-        cache::SavedState,
+        cache::{ReplicaCaches, SavedState},
         held_keys::{HeldKey, HeldKeys},
         key_marks::KeyMarks,
         last_good::{LastGood, Trial},

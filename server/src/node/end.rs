@@ -19,6 +19,9 @@ impl Node {
             tracing::info!(node = %self.context.name, "the node is stopping");
             self.serving.report_stopping().await;
             self.transfer_leadership().await;
+            if let Some(caches) = &self.caches {
+                drop(tokio::time::timeout(DRAIN_TIMEOUT, caches.flush()).await);
+            }
             self.context.closing.cancel();
             self.serving.stop_accepting();
             if let Some(etcd) = &self.etcd {

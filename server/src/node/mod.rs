@@ -22,7 +22,7 @@ use std::{
 };
 
 use futures::future::BoxFuture;
-use holdfast_client::Client;
+use holdfast_client::{Client, last_good::ReplicaCaches};
 use holdfast_core::State;
 use holdfast_kernel::{
     access::Caller,
@@ -39,7 +39,6 @@ use holdfast_kernel::{
 };
 use holdfast_proto::NodeName;
 use holdfast_raft::{Replica, ReplicaOptions, Timing};
-use holdfast_seal::NodeKey;
 use tokio::{net::TcpListener, sync::mpsc, task::JoinHandle};
 use tokio_util::task::TaskTracker;
 use tonic::transport::Channel;
@@ -67,6 +66,8 @@ pub struct Node {
     tasks: TaskTracker,
     bootstrap: JoinHandle<()>,
     if_removed: IfRemoved,
+    /// `None` on a witness.
+    caches: Option<Arc<ReplicaCaches>>,
     /// Dropped last, so that it closes the files, which may hang.
     runtime: Option<NodeRuntime>,
 }
@@ -285,7 +286,9 @@ impl Node {
         tasks::start(&context, tls, &tasks);
         tasks.close();
         tracing::info!(node = %context.name, id = %context.id, %address, "the node is listening");
-        Ok(Self {
+        let cache_key = context.keys.node().map(|key| key.cache_key());
+        let node = Self {
+            caches: cache_key.map(|key| ReplicaCaches::new(&dir.client_caches(), key)),
             handle,
             runtime: None,
             context,
@@ -297,7 +300,11 @@ impl Node {
             tasks,
             bootstrap,
             if_removed,
-        })
+        };
+        if let Some(caches) = node.caches.clone() {
+            tokio::spawn(caches.run(node.client()));
+        }
+        Ok(node)
     }
 
     pub(crate) fn context(&self) -> &NodeContext {
@@ -353,16 +360,18 @@ impl Node {
     }
 
     /// A client of the cluster through this node, without a network connection. Its identity is `client/embedded`, which may
-    /// do everything except reveal secrets until the policy is changed. Its caches are encrypted with a key that is derived
-    /// from the node key. It works in any tokio runtime, and does not keep the node running.
+    /// do everything except reveal secrets until the policy is changed. It works in any tokio runtime, and does not keep the
+    /// node running.
+    ///
+    /// Settings, certificates and keys keep their caches in the node's folder by default, so a program starts with its last good
+    /// state. All its caches are encrypted with a key that is derived from the node key.
     pub fn client(&self) -> Client {
-        let cache_key = self.context.keys.node().map(NodeKey::cache_key);
         let NodeContext { name, cluster, .. } = &*self.context;
         let node = Arc::new(InProcessNode {
             node: self.handle.clone(),
             caller: Caller::embedded(cluster),
         });
-        Client::of_replica(node, name.as_str(), cluster, cache_key)
+        Client::of_replica(node, name.as_str(), cluster, self.caches.clone())
             .following_quorum(self.context.lacks_quorum.clone())
     }
 

@@ -5,7 +5,9 @@
 //! 2. A version that cannot be used never replaces one that can, neither in memory nor in the cache.
 //! 3. Each problem is logged once.
 
+mod replica_start;
 mod report;
+mod start;
 
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 
@@ -14,15 +16,14 @@ use holdfast_proto::{Revision, Value};
 use parking_lot::Mutex;
 use tokio::{sync::watch, task::JoinSet};
 
-use self::report::VersionReporter;
+use self::{report::VersionReporter, start::Opened};
 use super::{
     CertificateError, CertificateInfo, CertificateLoadError, CertificateName, CertificatePart,
 };
 use crate::{
-    CacheStatus, Client, KeptMirror, KeptMirrorError, Mirror, MirrorOptions, MirrorReveal,
-    MirrorView, RangeOptions, ReadError, Secret, StartPolicy,
+    CacheStatus, Client, KeptMirror, Mirror, Secret, StartPolicy,
     config::{
-        cache::{Review, SavedState},
+        cache::{Claim, SavedState},
         held_keys::UnreadableFiles,
         mirror::{ChangeReceiver, MirrorSnapshot},
     },
@@ -103,6 +104,8 @@ struct Shared<T> {
     /// Why a newer version is not used.
     problem: Mutex<Option<String>>,
     unreadable: UnreadableFiles,
+    /// The place of the last usable version in the folder of an embedded replica.
+    claim: Option<Claim>,
     processed: watch::Sender<Processed>,
     /// When each version was last used, by its fingerprint.
     uses: Mutex<BTreeMap<String, String>>,
@@ -115,14 +118,6 @@ struct Processed {
     applied: u64,
     /// In the newest state, also if it cannot be used.
     seen: u64,
-}
-
-/// The first version, and what it came from.
-struct Opened<T> {
-    mirror: Mirror,
-    kept: Option<KeptMirror>,
-    first: Version<T>,
-    state: MirrorSnapshot,
 }
 
 /// The task that builds a version after each change.
@@ -143,24 +138,19 @@ impl<T: Send + Sync + 'static> Live<T> {
         build: BuildVersion<T>,
     ) -> Result<Self, CertificateLoadError> {
         let reporter = source.reports.then(|| VersionReporter::new(&source));
-        let opened = match source.open(source.start, &build, reporter.as_ref()).await {
-            Err(error) if source.may_use_cache_instead(&error) => {
-                let cached = StartPolicy::CacheThenServer {
-                    max_age: Duration::MAX,
-                };
-                match source.open(cached, &build, None).await {
-                    Ok(opened) if !opened.is_withdrawn(&source).await => Ok(opened),
-                    _ => Err(error),
-                }
+        let (opened, claim) = match source.replica_caches() {
+            Some(caches) => {
+                let (opened, claim) = replica_start::start(&source, caches, &build).await?;
+                (opened, Some(claim))
             }
-            opened => opened,
+            None => (source.start(&build, reporter.as_ref()).await?, None),
         };
         let Opened {
             mirror,
             kept,
             first,
             state,
-        } = opened?;
+        } = opened;
         if let Some(kept) = &kept {
             kept.save(&state).await;
         }
@@ -168,6 +158,7 @@ impl<T: Send + Sync + 'static> Live<T> {
             in_use: ArcSwap::from_pointee(first),
             problem: Mutex::new(None),
             unreadable: source.unreadable,
+            claim,
             processed: watch::Sender::new(Processed::of(&state)),
             uses: Mutex::default(),
         });
@@ -180,6 +171,10 @@ impl<T: Send + Sync + 'static> Live<T> {
             shared: Arc::clone(&shared),
             reporter,
         };
+        if shared.claim.is_some() && mirror.view().changed() != state.view.changed() {
+            // The status says from the start why the replica's version is not in use.
+            follower.update().await;
+        }
         if let Some(reporter) = &follower.reporter {
             reporter.announce(&shared, &mirror, kept.as_ref()).await;
         }
@@ -227,126 +222,7 @@ impl<T: Send + Sync + 'static> Live<T> {
         LiveStatus {
             age: self.mirror.age(),
             problem: problem.or_else(|| self.mirror.problem()),
-            cache: self.kept.as_ref().map(KeptMirror::cache_status),
-        }
-    }
-}
-
-impl<T> Opened<T> {
-    /// Whether the cached version was revoked or destroyed while the service was stopped. The cache then loses it.
-    async fn is_withdrawn(&self, source: &LiveSource) -> bool {
-        let client = &source.client;
-        let review = SavedState::of(&self.state).review(client, &[]).await;
-        let is_withdrawn = !matches!(review, Review::Unchanged);
-        if let Some(kept) = self.kept.as_ref().filter(|_| is_withdrawn) {
-            // A state that the cluster never had would look like a lost history at the next start.
-            let now = client
-                .range_all(&*source.prefix, RangeOptions::default())
-                .await;
-            let (revision, entries) = match now {
-                Ok(page) => (page.revision, page.entries),
-                Err(_) => (self.state.view.revision(), Vec::new()),
-            };
-            let view = MirrorView::of(entries.into_iter().map(Arc::new), revision..=revision);
-            let state = SavedState::new(revision, &[Arc::new(view)], std::iter::empty());
-            kept.save(&state.snapshot()).await;
-        }
-        is_withdrawn
-    }
-}
-
-impl LiveSource {
-    async fn open<T>(
-        &self,
-        start: StartPolicy,
-        build: &BuildVersion<T>,
-        reporter: Option<&VersionReporter>,
-    ) -> Result<Opened<T>, CertificateLoadError> {
-        let (mirror, kept) = self.mirror(start, reporter).await?;
-        let (first, state) = self.first_version(&mirror, build).await?;
-        Ok(Opened {
-            mirror,
-            kept,
-            first,
-            state,
-        })
-    }
-
-    /// The cluster has only an unusable version, but the cache may have the last usable one.
-    fn may_use_cache_instead(&self, error: &CertificateLoadError) -> bool {
-        let is_about_content = matches!(
-            error,
-            CertificateLoadError::Missing { .. } | CertificateLoadError::Unusable { .. }
-        );
-        is_about_content && self.cache.is_some() && self.start != StartPolicy::ServerOnly
-    }
-
-    async fn mirror(
-        &self,
-        start: StartPolicy,
-        reporter: Option<&VersionReporter>,
-    ) -> Result<(Mirror, Option<KeptMirror>), CertificateLoadError> {
-        let reveal = self.reveals.clone();
-        let Some(folder) = &self.cache else {
-            let options = MirrorOptions {
-                reveal: reveal.map(|reason| MirrorReveal { reason }),
-                ..MirrorOptions::default()
-            };
-            let mirror = self.client.mirror_with(self.prefix.clone(), options).await;
-            return Ok((mirror.map_err(|error| self.error(error.into()))?, None));
-        };
-        let mut builder = self
-            .client
-            .kept_mirror(&self.prefix, folder)
-            .start(start)
-            .announcing(reporter.and_then(VersionReporter::first_report))
-            .save_on_request();
-        if let Some(reason) = reveal {
-            builder = builder.reveal(reason);
-        }
-        if let Some(key) = &self.cache_key {
-            builder = builder.cache_with_key(Secret::new(*key.expose()));
-        }
-        let kept = builder.open().await.map_err(|error| self.error(error))?;
-        Ok((kept.mirror().clone(), Some(kept)))
-    }
-
-    /// The first version and the state that it was built from.
-    async fn first_version<T>(
-        &self,
-        mirror: &Mirror,
-        build: &BuildVersion<T>,
-    ) -> Result<(Version<T>, MirrorSnapshot), CertificateLoadError> {
-        let mut changes = mirror.watch_from(0);
-        loop {
-            let state = mirror.snapshot();
-            match build(&self.name, &state, None) {
-                Ok(version) => return Ok((version, state)),
-                Err(error) => match error.explain(&self.name, mirror) {
-                    Some(error) => return Err(error),
-                    None => changes.changed().await,
-                },
-            };
-        }
-    }
-
-    fn error(&self, error: KeptMirrorError) -> CertificateLoadError {
-        let name = self.name.clone();
-        match error {
-            KeptMirrorError::Read(ReadError::Denied { message }) => CertificateLoadError::Denied {
-                name,
-                why: message,
-                rule: self
-                    .client
-                    .needed_rule
-                    .as_deref()
-                    .unwrap_or_default()
-                    .to_owned(),
-            },
-            error => CertificateLoadError::Read {
-                name,
-                why: error.to_string(),
-            },
+            cache: self.shared.cache_status(self.kept.as_ref()),
         }
     }
 }
@@ -390,6 +266,9 @@ impl<T: Send + Sync> Follower<T> {
             Ok(version) => version,
             Err(error) => {
                 if let Some(error) = error.explain(&self.name, &self.mirror) {
+                    if let Some(claim) = &self.shared.claim {
+                        claim.flush().await;
+                    }
                     self.shared
                         .note_problem(&self.name, Some(error.to_string()));
                     let seen = state.view.changed();
@@ -400,6 +279,9 @@ impl<T: Send + Sync> Follower<T> {
         };
         if let Some(kept) = &self.kept {
             kept.save(&state).await;
+        }
+        if let Some(claim) = &self.shared.claim {
+            claim.keep(SavedState::of(&state));
         }
         self.shared.note_problem(&self.name, None);
         if (version.revision, &version.certificates) != (in_use.revision, &in_use.certificates) {
@@ -428,6 +310,11 @@ impl Processed {
 }
 
 impl<T> Shared<T> {
+    fn cache_status(&self, kept: Option<&KeptMirror>) -> Option<CacheStatus> {
+        let of_replica = || Some(self.claim.as_ref()?.status.borrow().clone());
+        kept.map(KeptMirror::cache_status).or_else(of_replica)
+    }
+
     fn note_problem(&self, name: &CertificateName, problem: Option<String>) {
         let mut known = self.problem.lock();
         if let Some(problem) = &problem

@@ -65,6 +65,8 @@ impl<T> CertificateLoader<T> {
     /// Keeps the last usable version in a folder on this host, so that the service can start while
     /// all servers are down. It is encrypted with a key derived from the client's private key.
     /// Create the client with [`Client::lazy`], which needs no server either.
+    ///
+    /// Without this call, the client of an embedded replica uses the replica's folder.
     pub fn cache(mut self, folder: impl Into<PathBuf>) -> Self {
         self.source.cache = Some(folder.into());
         self

@@ -15,12 +15,15 @@
 //! 6. When the client gets another private key, the files are encrypted again, so that the next start can read them.
 //! 7. A state that outlasts a change loses what the cluster [withdraws](withdrawal).
 //! 8. Only the process with the [lock] writes states and ends a [denial]. Any process may record a denial.
+//!
+//! The client of an embedded replica has [other caches](replica) by default.
 
 mod denial;
 mod file;
 mod local_data;
 mod location;
 mod lock;
+mod replica;
 mod start;
 mod state;
 mod withdrawal;
@@ -41,11 +44,12 @@ use parking_lot::Mutex;
 use self::lock::Lock;
 pub(crate) use self::{
     location::CacheLocation,
+    replica::{Claim, EarlierStates, Gate, Reader, ReportShare},
     start::{ServerRequirements, StartError, StateSource},
     withdrawal::{REVIEW_INTERVAL, Review},
     writer::{CacheQueue, CacheWriter},
 };
-pub use self::{state::SavedState, writer::CacheStatus};
+pub use self::{replica::ReplicaCaches, state::SavedState, writer::CacheStatus};
 use crate::{Client, MirrorView, config::mirror::Secrets};
 
 /// The source of the initial state. The cache is never used if the cluster denies access.
@@ -204,6 +208,22 @@ impl Cache {
         })
     }
 
+    /// A file in the folder of an embedded replica. It is bound to the digest that begins its name, so that the node can use it
+    /// without knowing the prefix.
+    fn of_replica(path: PathBuf, key: &SymmetricKey, gate: Gate) -> Self {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        let digest = name.split(['-', '.']).next().unwrap_or_default();
+        Self {
+            bound_to: file::binding(replica::ANY_CLUSTER, digest),
+            was_denied: false,
+            path,
+            key: ArcSwap::from_pointee(replica::copy(key)),
+            has_client_key: false,
+            newest: AtomicU64::new(0),
+            lock: Mutex::new(Lock::OfReplica(gate)),
+        }
+    }
+
     /// Encrypts the files again if the client has a new identity.
     pub(crate) async fn follow_key(self: &Arc<Self>, client: &Client) -> Result<(), CacheError> {
         let key = client.cache_key().filter(|_| self.has_client_key);
@@ -219,7 +239,7 @@ impl Cache {
         work: impl FnOnce(&Self) -> Result<R, CacheError> + Send + 'static,
     ) -> Result<R, CacheError> {
         let cache = Arc::clone(self);
-        let done = tokio::task::spawn_blocking(move || work(&cache)).await;
+        let done = tokio::task::spawn_blocking(move || cache.guarded(work)).await;
         // The result is lost only if the runtime shuts down.
         done.unwrap_or_else(|_| Ok(R::default()))
     }

@@ -36,7 +36,9 @@ use crate::{
 /// The versions of one named key or certificate.
 pub struct HeldKeys {
     client: Client,
-    file: LastGood,
+    file: KeyFile,
+    /// Whether nothing was loaded or remembered yet.
+    is_new: bool,
     marks: KeyMarks,
     keys: SharedKeys,
     /// Those that the mirror lacks.
@@ -46,6 +48,9 @@ pub struct HeldKeys {
     review_at: Instant,
     unreadable: UnreadableFiles,
 }
+
+/// The file of a key's versions. The handles of an embedded replica share it.
+pub(crate) type KeyFile = Arc<tokio::sync::Mutex<LastGood>>;
 
 /// The files of versions that were set aside and do not open.
 #[derive(Clone, Default)]
@@ -110,8 +115,8 @@ impl HeldKey {
 }
 
 impl HeldKeys {
-    /// Loads the versions with this name from a folder of caches. Without one, they end with the process. `prefix` is that
-    /// of the named key or certificate.
+    /// Loads the versions with this name from a folder of caches. Without one, they end with the process, unless the client
+    /// is that of an embedded replica. `prefix` is that of the named key or certificate.
     pub async fn open(
         client: &Client,
         folder: Option<PathBuf>,
@@ -122,7 +127,7 @@ impl HeldKeys {
         let mut this = Self::without_secrets(client, folder, cache_key, name, prefix).await;
         if let Err(error) = this.salvage().await {
             tracing::warn!(%error, "encryption keys are kept in memory only");
-            this.file = LastGood::in_memory(client);
+            this.file = KeyFile::new(LastGood::in_memory(client).into());
         }
         this
     }
@@ -136,8 +141,9 @@ impl HeldKeys {
         prefix: &str,
     ) -> Self {
         let marks = KeyMarks::open(client, folder.clone(), prefix).await;
-        let file = match folder {
-            Some(folder) => {
+        let name = format!("{name}\0held keys");
+        let file = match (folder, client.replica_caches()) {
+            (Some(folder), _) => {
                 let location = CacheLocation {
                     folder,
                     key: cache_key,
@@ -147,17 +153,19 @@ impl HeldKeys {
                     Some(_) => client.cluster_name(),
                     None => "*",
                 };
-                let name = format!("{name}\0held keys");
-                LastGood::load(client, location.open_for(client, cluster, &name).await).await
+                let cache = location.open_for(client, cluster, &name).await;
+                KeyFile::new(LastGood::load(client, cache).await.into())
             }
-            None => LastGood::in_memory(client),
+            (None, Some(caches)) => caches.key_file(client, &name).await,
+            (None, None) => KeyFile::new(LastGood::in_memory(client).into()),
         };
-        let keys = file.unreviewed().map(keys_in).unwrap_or_default();
+        let keys = file.lock().await.unreviewed().map(keys_in);
         Self {
             client: client.with_timeout(TIMEOUT),
             file,
+            is_new: keys.is_none(),
             marks,
-            keys: Arc::new(ArcSwap::from_pointee(keys)),
+            keys: Arc::new(ArcSwap::from_pointee(keys.unwrap_or_default())),
             absent: BTreeSet::new(),
             lost: BTreeSet::new(),
             review_at: Instant::now(),
@@ -167,12 +175,14 @@ impl HeldKeys {
 
     /// Sets aside a file that could not be loaded, and takes in the earlier ones that open now.
     async fn salvage(&mut self) -> Result<(), CacheError> {
-        let Some(cache) = self.file.cache.clone() else {
+        let file = self.file.lock().await;
+        let Some(cache) = file.cache.clone() else {
             return Ok(());
         };
-        if self.is_new() {
+        if file.unreviewed().is_none() {
             cache.blocking(Cache::set_aside).await?;
         }
+        drop(file);
         for (path, state) in cache.blocking(|cache| Ok(cache.load_set_aside())).await? {
             let Some(state) = state else {
                 tracing::warn!("{} {UNREADABLE}", path.display());
@@ -182,9 +192,13 @@ impl HeldKeys {
             let mut keys = keys_in(&SavedState::of_cached(&state));
             keys.extend(BTreeMap::clone(&self.keys.load()));
             self.store(keys).await;
-            if self.file.is_saved {
+            if self.file.lock().await.is_saved {
                 // If this fails, the next start repeats it.
-                drop(guarded_fs::entry(&path).and_then(std::fs::remove_file));
+                let remove = move |_: &Cache| {
+                    drop(guarded_fs::entry(&path).and_then(std::fs::remove_file));
+                    Ok(())
+                };
+                cache.blocking(remove).await?;
             }
         }
         Ok(())
@@ -211,7 +225,7 @@ impl HeldKeys {
 
     /// Whether nothing was loaded or remembered yet.
     pub fn is_new(&self) -> bool {
-        self.file.unreviewed().is_none()
+        self.is_new
     }
 
     /// Adds the versions that the mirror has now. All others are absent.
@@ -239,7 +253,7 @@ impl HeldKeys {
     /// Maintains the file, and if `can_ask`, asks the cluster about absent versions. Call it every few seconds. Returns whether
     /// it has dropped one.
     pub async fn review(&mut self, can_ask: bool) -> bool {
-        self.file.maintain_file().await;
+        self.file.lock().await.maintain_file().await;
         if !can_ask || Instant::now() < self.review_at {
             return false;
         }
@@ -365,18 +379,27 @@ impl HeldKeys {
         self.marks.offer(id, request).await
     }
 
+    /// The file keeps the versions that only other handles have had.
     async fn store(&mut self, keys: BTreeMap<KeyId, HeldKey>) {
-        let view = MirrorView::of(keys.values().map(|key| Arc::clone(&key.0.entry)), 1..=1);
-        let secret = |key: &HeldKey| MirroredSecret {
-            revealed: Arc::clone(&key.0),
-            is_newest: false,
-            age: Duration::MAX,
-        };
-        let secrets: Vec<_> = keys.values().map(secret).collect();
-        let state = SavedState::new(1, &[Arc::new(view)], secrets.iter());
-        self.keys.store(Arc::new(keys));
-        self.file.keep(state).await;
+        let before = self.keys.swap(Arc::new(keys.clone()));
+        self.is_new = false;
+        let mut file = self.file.lock().await;
+        let mut all = file.unreviewed().map(keys_in).unwrap_or_default();
+        all.retain(|id, _| !before.contains_key(id));
+        all.extend(keys);
+        file.keep(state_of(&all)).await;
     }
+}
+
+fn state_of(keys: &BTreeMap<KeyId, HeldKey>) -> SavedState {
+    let view = MirrorView::of(keys.values().map(|key| Arc::clone(&key.0.entry)), 1..=1);
+    let secret = |key: &HeldKey| MirroredSecret {
+        revealed: Arc::clone(&key.0),
+        is_newest: false,
+        age: Duration::MAX,
+    };
+    let secrets: Vec<_> = keys.values().map(secret).collect();
+    SavedState::new(1, &[Arc::new(view)], secrets.iter())
 }
 
 fn keys_in(state: &SavedState) -> BTreeMap<KeyId, HeldKey> {

@@ -218,6 +218,7 @@ impl KeptMirrorBuilder {
                     requests,
                     status,
                     contested: None,
+                    claim: None,
                 },
                 from_cache: is_kept,
             });
@@ -322,9 +323,13 @@ impl StateSource for MirrorSource<'_> {
             _ => None,
         };
         Ok(Started {
-            mirror: self
-                .client
-                .mirror_from(self.prefix.to_owned(), options, saved, problem),
+            mirror: self.client.mirror_from(
+                self.prefix.to_owned(),
+                options,
+                saved,
+                Some(saved.seen()),
+                problem,
+            ),
             is_kept: true,
         })
     }

@@ -21,9 +21,10 @@ use holdfast_model::lost_key::KeyId;
 use holdfast_proto::v1;
 use holdfast_seal::transit::digest;
 
+use super::cache::Gate;
 use crate::{Client, Key, Mirror, ReadError, guarded_fs, transport::attempt::Attempt};
 
-/// The marks of one named key or certificate. All handles of a client share them.
+/// The marks of one named key or certificate. All handles of a client, or of an embedded replica, share them.
 #[derive(Clone)]
 pub struct KeyMarks {
     client: Client,
@@ -42,8 +43,9 @@ pub(crate) struct Mark {
 }
 
 impl KeyMarks {
-    /// Without a folder, marks end with the process.
+    /// Without a folder, marks end with the process, unless the client is that of an embedded replica.
     pub(crate) async fn open(client: &Client, folder: Option<PathBuf>, prefix: &str) -> Self {
+        let folder = folder.or_else(|| Some(client.replica_caches()?.keys_folder().to_owned()));
         let this = Self {
             client: client.with_timeout(TIMEOUT),
             folder,
@@ -63,9 +65,15 @@ impl KeyMarks {
             let Some(folder) = &self.folder else {
                 return Ok(());
             };
+            // The next run of the node could end the mark, and then let the version be retired.
+            if gate_of(&self.client, folder).is_some_and(Gate::is_closed) {
+                return Err(io::Error::other(
+                    "the node has stopped; open the key again with the client of a running node",
+                ));
+            }
             let file = folder.join(file_name(id, 0));
             if !mark.files.contains(&file) {
-                on_disk(&file, create).await.map_err(|error| {
+                on_disk(&self.client, &file, create).await.map_err(|error| {
                 let message = format!(
                     "the cluster does not confirm {id}, and its use cannot be noted in {}: {error}; make that folder writable",
                     folder.display()
@@ -81,7 +89,11 @@ impl KeyMarks {
     /// Removes the mark of a version, if it has one.
     pub async fn clear(&self, id: &KeyId) {
         let mut marks = self.client.key_marks().lock().await;
-        marks.remove(id).unwrap_or_default().remove_files().await;
+        marks
+            .remove(id)
+            .unwrap_or_default()
+            .remove_files(&self.client)
+            .await;
     }
 
     /// The marked versions.
@@ -97,7 +109,7 @@ impl KeyMarks {
             return Ok(());
         };
         let mut marks = self.client.key_marks().lock().await;
-        for file in on_disk(folder, list).await? {
+        for file in on_disk(&self.client, folder, list).await? {
             if let Some((id, reported)) = parse(&self.prefix, &file) {
                 let files = BTreeSet::new();
                 let mark = marks.entry(id).or_insert(Mark { reported, files });
@@ -129,10 +141,10 @@ impl KeyMarks {
         // The answer does not cover a use since the request.
         if let Some(mark) = marks.get_mut(id).filter(|it| Some(it.reported) == reported) {
             if answer.is_decided {
-                mark.remove_files().await;
+                mark.remove_files(&self.client).await;
                 marks.remove(id);
             } else if answer.reported > 0 && answer.reported != mark.reported {
-                mark.note_report(id, answer.reported).await;
+                mark.note_report(&self.client, id, answer.reported).await;
             }
         }
         Ok(match answer.fate() {
@@ -144,19 +156,24 @@ impl KeyMarks {
 
 /// If the disk fails here, the next start reports the use again.
 impl Mark {
-    async fn note_report(&mut self, id: &KeyId, reported: u64) {
+    async fn note_report(&mut self, client: &Client, id: &KeyId, reported: u64) {
         self.reported = reported;
         for old in std::mem::take(&mut self.files) {
             let new = old.with_file_name(file_name(id, reported));
             let target = new.clone();
-            let renamed = on_disk(&old, |old| guarded_fs::rename(old, target)).await;
+            let renamed = on_disk(client, &old, |old| guarded_fs::rename(old, target)).await;
             self.files.insert(if renamed.is_ok() { new } else { old });
         }
     }
 
-    async fn remove_files(&self) {
+    async fn remove_files(&self, client: &Client) {
         for file in &self.files {
-            drop(on_disk(file, |file| fs::remove_file(guarded_fs::entry(file)?)).await);
+            drop(
+                on_disk(client, file, |file| {
+                    fs::remove_file(guarded_fs::entry(file)?)
+                })
+                .await,
+            );
         }
     }
 }
@@ -168,15 +185,27 @@ pub(crate) fn is_confirmed(mirror: &Mirror) -> bool {
 
 /// A missing path is no error: without its folder, a client has no cache that a mark could protect.
 async fn on_disk<T: Default + Send + 'static>(
+    client: &Client,
     path: &Path,
     work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
+    let gate = gate_of(client, path).cloned();
     let path = path.to_owned();
-    let working = tokio::task::spawn_blocking(move || work(&path));
+    let working = tokio::task::spawn_blocking(move || match gate {
+        Some(gate) => gate.pass(|| work(&path))?,
+        None => work(&path),
+    });
     match tokio::time::timeout(TIMEOUT, working).await?? {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(T::default()),
         result => result,
     }
+}
+
+/// `None` unless the path is in the folder of an embedded replica.
+fn gate_of<'a>(client: &'a Client, path: &Path) -> Option<&'a Gate> {
+    let caches = client.replica_caches()?;
+    path.starts_with(caches.keys_folder())
+        .then(|| caches.gate())
 }
 
 fn create(file: &Path) -> io::Result<()> {

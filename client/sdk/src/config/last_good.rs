@@ -184,7 +184,7 @@ impl LastGood {
     }
 }
 
-fn cache_name(name: &str) -> String {
+pub(super) fn cache_name(name: &str) -> String {
     format!("{name}\0last good")
 }
 

@@ -16,6 +16,7 @@ mod loader;
 pub(crate) mod memory;
 mod open;
 mod override_watcher;
+mod replica_start;
 mod sources;
 mod start;
 mod status_reporter;

@@ -69,6 +69,8 @@ impl TransitLoader {
     }
 
     /// Keeps an encrypted copy in this folder, so that the process can start while all servers are down.
+    ///
+    /// Without this call, the client of an embedded replica keeps the versions that it has had in the replica's folder.
     pub fn cache(mut self, folder: impl Into<PathBuf>) -> Self {
         self.cache = Some(folder.into());
         self

@@ -13,6 +13,7 @@
 //! recovery-kit-path   where `kvd init --start` wrote the recovery kit
 //! keyring/            node.key, which opens the keyring of the cluster
 //! backups/            backups made by this node, unless node.toml names another folder
+//! client-caches/      last good states and held keys of the embedded client
 //! data/               node (whose data this is), started, fenced (with the reason, if the node is fenced), members
 //!                     (their last addresses), cloned (if it was refused as a clone), and the store's log/, archive/, past/.
 //!                     After a recovery also generation, and before-REVISION/ or superseded; after a fork also forked
@@ -188,6 +189,12 @@ impl NodeDir {
     #[doc(hidden)]
     pub fn audit(&self) -> PathBuf {
         self.path.join(AUDIT)
+    }
+
+    /// The folder of the embedded client's caches.
+    #[doc(hidden)]
+    pub fn client_caches(&self) -> PathBuf {
+        self.path.join("client-caches")
     }
 
     /// The folder of the node's backups.

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
 
 mod arguments;
+mod caches;
 mod churn;
 mod copies;
 mod faults;

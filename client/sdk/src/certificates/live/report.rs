@@ -68,7 +68,7 @@ impl VersionReporter {
             None => Report {
                 detail: mirror
                     .problem()
-                    .or_else(|| kept?.cache_status().problem)
+                    .or_else(|| shared.cache_status(kept)?.problem)
                     .or_else(|| shared.unreadable.problem(mirror))
                     .unwrap_or_default(),
                 ..Report::applied(subject, processed.applied)

@@ -31,13 +31,17 @@ const ASIDE: &str = "aside-";
 
 /// The file name, a hash that does not reveal the cluster or the prefix.
 pub(super) fn name(cluster: &str, prefix: &str) -> String {
+    format!("{:016x}.cache", digest(cluster, prefix))
+}
+
+pub(super) fn digest(cluster: &str, prefix: &str) -> u64 {
     let purpose = "holdfast-client 2026-11 names of caches";
     let digest = SymmetricKey::derive_from(purpose, &binding(cluster, prefix));
     let short = digest
         .expose()
         .first_chunk()
         .map(|bytes| u64::from_be_bytes(*bytes));
-    format!("{:016x}.cache", short.unwrap_or_default())
+    short.unwrap_or_default()
 }
 
 pub(super) fn binding(cluster: &str, prefix: &str) -> Vec<u8> {
@@ -84,14 +88,7 @@ impl Cache {
     fn load_newest(&self) -> Result<CachedState, CacheError> {
         // Another process may be saving. It writes the mark last, so a mark that is read first is never ahead of the file.
         let mark = self.mark();
-        let file = match guarded_fs::open(&self.path) {
-            Ok(file) => file,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                return Err(CacheError::Missing);
-            }
-            Err(source) => return Err(self.io("read", source)),
-        };
-        let mut saved = self.read(file).map_err(|error| self.damaged(&error))?;
+        let mut saved = self.load_unmarked()?;
         let mark = mark?;
         if saved.serial < mark.serial {
             return Err(CacheError::RolledBack {
@@ -107,15 +104,32 @@ impl Cache {
         Ok(saved)
     }
 
+    /// Loads the file without a look at its mark.
+    pub(super) fn load_unmarked(&self) -> Result<CachedState, CacheError> {
+        let file = match guarded_fs::open(&self.path) {
+            Ok(file) => file,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                return Err(CacheError::Missing);
+            }
+            Err(source) => return Err(self.io("read", source)),
+        };
+        self.read(file).map_err(|error| self.damaged(&error))
+    }
+
     /// Replaces the cache file, then its mark.
     pub(crate) fn save(&self, saved: &CachedState) -> Result<(), CacheError> {
+        self.save_unmarked(saved)?;
+        self.set_mark(saved.serial, saved.view.revision(), saved.confirmed_at)
+    }
+
+    /// Replaces only the cache file.
+    pub(super) fn save_unmarked(&self, saved: &CachedState) -> Result<(), CacheError> {
         self.check_not_in_use()?;
-        if matches!(*self.lock.lock(), Lock::Unwritable) {
+        if matches!(*self.lock.lock(), Lock::Unwritable | Lock::OfReplica(_)) {
             create_folder_of(&self.path).map_err(|source| self.io("created", source))?;
         }
         replace(&self.path, |file| self.write(file, saved))
-            .map_err(|source| self.io("written", source))?;
-        self.set_mark(saved.serial, saved.view.revision(), saved.confirmed_at)
+            .map_err(|source| self.io("written", source))
     }
 
     /// Deletes the state. The mark stays, so that no older file is accepted.
@@ -271,7 +285,7 @@ impl Cache {
         }
     }
 
-    fn io(&self, action: &'static str, source: io::Error) -> CacheError {
+    pub(super) fn io(&self, action: &'static str, source: io::Error) -> CacheError {
         CacheError::Io {
             path: self.path.clone(),
             action,

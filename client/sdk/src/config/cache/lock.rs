@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use super::{Cache, CacheError, CachedState, file};
+use super::{Cache, CacheError, CachedState, Gate, file};
 use crate::{Client, guarded_fs};
 
 /// Who has a cache.
@@ -18,6 +18,8 @@ pub(super) enum Lock {
     InUse,
     /// A disk that is full or read-only must not prevent a start. The writer reports it.
     Unwritable,
+    /// An embedded replica, which has locked its whole folder.
+    OfReplica(Gate),
 }
 
 impl Lock {
@@ -34,6 +36,23 @@ impl Cache {
     /// Whether another process had the cache at the last attempt to lock it.
     pub(crate) fn is_in_use(&self) -> bool {
         matches!(*self.lock.lock(), Lock::InUse)
+    }
+
+    /// Uses the files, unless they belong to a node that has stopped. Blocks.
+    pub(super) fn guarded<R>(
+        &self,
+        work: impl FnOnce(&Self) -> Result<R, CacheError>,
+    ) -> Result<R, CacheError> {
+        let gate = match &*self.lock.lock() {
+            Lock::OfReplica(gate) => Some(gate.clone()),
+            _ => None,
+        };
+        match gate {
+            Some(gate) => gate
+                .pass(|| work(self))
+                .map_err(|source| self.io("used", source))?,
+            None => work(self),
+        }
     }
 
     pub(super) fn check_not_in_use(&self) -> Result<(), CacheError> {

@@ -1,6 +1,7 @@
 //! A state that is kept apart from the mirrors that delivered it.
 
 use std::{
+    collections::BTreeSet,
     sync::Arc,
     time::{Duration, SystemTime},
 };
@@ -9,8 +10,8 @@ use holdfast_proto::{Key, KeyRange, Revision};
 
 use super::CachedState;
 use crate::{
-    Client, Entry, MirrorView, MirroredSecret, RangeOptions, ReadError, Reason, ReportState,
-    RevealOptions, Subject,
+    Client, Entry, MirrorView, MirroredSecret, RangeOptions, ReadError, Reason, Report,
+    ReportState, RevealOptions, Subject,
     config::mirror::{MirrorSnapshot, RevealedSecret, SecretSnapshot, Secrets},
 };
 
@@ -118,22 +119,33 @@ impl SavedState {
         known: u64,
         reason: Option<&str>,
     ) -> Option<Self> {
-        let prefix = prefixes.first()?;
-        let fleet = client
-            .with_timeout(FLEET_TIMEOUT)
-            .fleet()
-            .list(prefix.clone())
-            .await
-            .ok()?;
-        let reports = fleet.entries.iter().map(|entry| &entry.report);
-        let revision = reports
-            .filter(|report| {
-                report.state == ReportState::Rejected && report.subject == Subject::config(prefix)
-            })
-            .map(|report| report.revision)
-            .filter(|revision| *revision > known)
-            .max()?;
+        let impatient = client.with_timeout(FLEET_TIMEOUT);
+        let kept = Self::revisions_kept_elsewhere(&impatient, prefixes.first()?).await;
+        let revision = *kept.last().filter(|revision| **revision > known)?;
         Self::read(client, prefixes, revision, reason).await.ok()
+    }
+
+    /// The revisions with which instances have kept running, because they rejected a change. Empty without an answer.
+    pub(super) async fn revisions_kept_elsewhere(client: &Client, prefix: &str) -> BTreeSet<u64> {
+        let Ok(fleet) = client.fleet().list(prefix.to_owned()).await else {
+            return BTreeSet::new();
+        };
+        // A failed start reports revision 0 too, but without items.
+        let is_running = |report: &Report| report.revision > 0 || !report.items.is_empty();
+        let reports = fleet.entries.iter().map(|entry| &entry.report);
+        reports
+            .filter(|report| report.state == ReportState::Rejected && is_running(report))
+            .filter(|report| report.subject == Subject::config(prefix))
+            .map(|report| report.revision)
+            .collect()
+    }
+
+    /// The same keys, for a reader that has no reason to reveal secrets.
+    pub(crate) fn without_secrets(&self) -> Self {
+        Self {
+            secrets: Arc::default(),
+            ..self.clone()
+        }
     }
 
     /// The revision of all keys.

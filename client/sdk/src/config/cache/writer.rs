@@ -11,7 +11,7 @@ use tokio::{
     time::{Instant, MissedTickBehavior},
 };
 
-use super::{Cache, CacheError, CachedState, REVIEW_INTERVAL, SavedState, denial::Denial};
+use super::{Cache, CacheError, CachedState, Claim, REVIEW_INTERVAL, SavedState, denial::Denial};
 use crate::{Client, Mirror};
 
 /// The state of the cache on disk.
@@ -33,12 +33,32 @@ pub(crate) struct CacheQueue {
     pub(crate) status: Arc<watch::Sender<CacheStatus>>,
     /// The cache, if another process had it at the start.
     pub(crate) contested: Option<Arc<Cache>>,
+    /// Takes the states instead, if the cache is that of an embedded replica.
+    pub(crate) claim: Option<Arc<Claim>>,
 }
 
 impl CacheQueue {
+    pub(crate) fn of_replica(claim: Claim) -> Self {
+        Self {
+            status: Arc::clone(&claim.status),
+            claim: Some(Arc::new(claim)),
+            ..Self::default()
+        }
+    }
+
+    /// Completes the saves to the cache of a replica, which a restart needs once the replica's own state does not work.
+    pub(crate) async fn flush(&self) {
+        if let Some(claim) = &self.claim {
+            claim.flush().await;
+        }
+    }
+
     /// Writes a state before a service uses it, so that a restart cannot return to an older one. A disk that fails or
     /// hangs does not keep the state from the service.
     pub(crate) async fn save(&self, request: SavedState) {
+        if let Some(claim) = &self.claim {
+            return claim.keep(request);
+        }
         let revision = request.view.revision();
         let mut status = self.status.subscribe();
         // Without a cache, there is no receiver.
@@ -290,4 +310,4 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval of the attempts to lock a cache that is in use.
 const TAKEOVER_INTERVAL: Duration = Duration::from_millis(250);
 /// Enough for the four syncs of a save on the slowest supported disk.
-const SAVE_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const SAVE_TIMEOUT: Duration = Duration::from_secs(2);

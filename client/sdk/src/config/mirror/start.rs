@@ -83,12 +83,14 @@ impl Client {
         })
     }
 
-    /// Creates a mirror from a cached state, without waiting for a server. `problem`: what one has just said.
+    /// Creates a mirror from a cached state, without waiting for a server. The cluster must continue the history that was
+    /// `seen`. `problem`: what a server has just said.
     pub(crate) fn mirror_from(
         &self,
         prefix: impl Into<Bytes>,
         options: MirrorOptions,
         saved: &CachedState,
+        seen: Option<v1::WatchSeen>,
         problem: Option<WatchError>,
     ) -> Mirror {
         let initial = Shared {
@@ -111,7 +113,7 @@ impl Client {
             initial.secrets.store(Arc::new(secrets));
         }
         initial.problem.send_replace(problem.map(Arc::new));
-        let (mut mirror, _) = self.start_mirror(prefix, &options, initial, Some(saved.seen()));
+        let (mut mirror, _) = self.start_mirror(prefix, &options, initial, seen);
         drop(mirror.reveal_secrets(self, options.reveal));
         mirror
     }

@@ -10,8 +10,8 @@ use super::{ConfigError, Explanation};
 use crate::{
     Client, Mirror,
     config::{
-        cache::{CacheLocation, SavedState},
-        last_good::{LastGood, Trial},
+        cache::{CacheLocation, Claim, EarlierStates, Reader, SavedState},
+        last_good::{LastGood, Trial, cache_name},
         mirror::MirrorSnapshot,
     },
 };
@@ -22,8 +22,7 @@ type Sources = BTreeMap<String, Explanation>;
 /// Chooses between the newest and the last good state.
 pub(super) struct Fallback {
     client: Client,
-    /// Opened with the first report of the service.
-    location: Option<CacheLocation>,
+    storage: Storage,
     last_good: LastGood,
     trial: Trial,
     /// The state in use, until it has worked.
@@ -31,6 +30,15 @@ pub(super) struct Fallback {
     changed_at: Instant,
     /// The values with which the service has failed.
     failed: Option<(Sources, ConfigError)>,
+}
+
+/// Where the last good state outlasts a restart.
+enum Storage {
+    /// It is opened with the first report of the service.
+    Unopened(Option<CacheLocation>, Reader),
+    /// In the file of [`LastGood`], if that has one.
+    Own,
+    Replica(Claim),
 }
 
 /// Which state the service should get.
@@ -44,12 +52,13 @@ impl Fallback {
     pub(super) fn new(
         client: &Client,
         location: Option<CacheLocation>,
+        reader: Reader,
         first: MirrorSnapshot,
     ) -> Self {
         Self {
             last_good: LastGood::in_memory(client),
             client: client.clone(),
-            location,
+            storage: Storage::Unopened(location, reader),
             trial: Trial::default(),
             candidate: Some(first),
             changed_at: Instant::now(),
@@ -90,9 +99,7 @@ impl Fallback {
         (result, is_fresh): (Result<(), String>, bool),
     ) -> BoxFuture<'a, Option<Switch>> {
         Box::pin(async move {
-            if let Some(location) = self.location.take() {
-                self.last_good = LastGood::open_shared(&self.client, &location, prefix).await;
-            }
+            self.open(prefix, mirror).await;
             let counts = is_fresh || self.changed_at.elapsed() >= MAX_CHECK_INTERVAL;
             self.trial.observe(counts.then_some(result.is_ok()));
             if self.trial.has_passed() || (self.trial.is_passing() && !self.last_good.is_intact()) {
@@ -114,10 +121,37 @@ impl Fallback {
         })
     }
 
+    async fn open(&mut self, prefix: &str, mirror: &Mirror) {
+        let Storage::Unopened(location, reader) = &self.storage else {
+            return;
+        };
+        self.storage = match (location, self.client.replica_caches()) {
+            (Some(location), _) => {
+                self.last_good = LastGood::open_shared(&self.client, location, prefix).await;
+                Storage::Own
+            }
+            (None, Some(caches)) => {
+                let earlier = EarlierStates::load(caches, &cache_name(prefix), *reader).await;
+                let claim = earlier.claim(u64::MAX, mirror);
+                if let Some(state) = earlier.likeliest() {
+                    self.last_good.keep(state.clone()).await;
+                    claim.keep(state.clone());
+                    claim.flush().await;
+                }
+                Storage::Replica(claim)
+            }
+            (None, None) => Storage::Own,
+        };
+    }
+
     fn keep_candidate(&mut self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             if let Some(state) = self.candidate.take() {
-                self.last_good.keep(SavedState::of(&state)).await;
+                let state = SavedState::of(&state);
+                if let Storage::Replica(claim) = &self.storage {
+                    claim.keep(state.clone());
+                }
+                self.last_good.keep(state).await;
             }
         })
     }

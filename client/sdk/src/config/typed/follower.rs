@@ -107,6 +107,7 @@ impl<T: DeserializeOwned + Send + Sync> Follower<T> {
                         self.reject_override(&error);
                         return self.accept(loaded, now).await;
                     }
+                    self.cache.flush().await;
                     self.reject(now.view.revision(), error);
                 }
             }

@@ -1,13 +1,11 @@
 //! Settings for opening a configuration.
 
 use std::{
+    any::{Any, TypeId},
     fmt,
     marker::PhantomData,
     path::PathBuf,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::{Arc, atomic::AtomicU64},
     time::Duration,
 };
 
@@ -24,13 +22,14 @@ use super::{
     loader::ConfigLoader,
     memory::MemoryStore,
     override_watcher::OverrideWatcher,
+    replica_start,
     start::{ConfigSource, InitialConfig},
     status_reporter::{self, StatusReporter},
 };
 use crate::{
     Client, ConfigSchema, MirrorOptions, MirrorReveal, Secret, StartPolicy, Subject,
     config::{
-        cache::{CacheLocation, CacheQueue, CacheWriter},
+        cache::{CacheLocation, CacheQueue, CacheWriter, EarlierStates, Reader},
         overrides::{Administrators, ClusterCa},
         schema::publish::publish,
     },
@@ -45,6 +44,8 @@ pub struct ConfigBuilder<T> {
     place: Place,
     defaults: Result<Option<Json>, ConfigError>,
     validator: Validator<T>,
+    /// Tells this configuration from others of the same type.
+    validator_type: Option<TypeId>,
     mirror: MirrorOptions,
     cache: Option<CacheLocation>,
     start: StartPolicy,
@@ -85,6 +86,7 @@ impl<T> ConfigBuilder<T> {
             place: Place::default(),
             defaults: Ok(None),
             validator: Box::new(|_| Ok(())),
+            validator_type: None,
             mirror: MirrorOptions::default(),
             cache: None,
             start: StartPolicy::default(),
@@ -128,7 +130,8 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
     }
 
     /// Starts with the defaults if the prefix has no keys yet, as on the first day of an embedded replica. A server or
-    /// the cache must still say so. Once the service has had keys, it keeps them if all are deleted.
+    /// the cache must still say so. Once the service has had keys, it keeps them if all are deleted, and with a
+    /// [cache folder](Self::cache) also after a restart.
     pub fn allow_empty_start(mut self) -> Self {
         self.allows_empty_start = true;
         self
@@ -140,6 +143,7 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
         mut self,
         check: impl Fn(&T) -> Result<(), E> + Send + Sync + 'static,
     ) -> Self {
+        self.validator_type = Some(Any::type_id(&check));
         self.validator = Box::new(move |value| check(value).map_err(|error| error.to_string()));
         self
     }
@@ -163,6 +167,8 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
     /// Create the client with [`Client::lazy`], which needs no server either. Each service needs
     /// its own folder. If a restart overlaps, the new process only reads the cache until the old
     /// process has ended, and [`Config::status`] says so.
+    ///
+    /// Without this call, the client of an embedded replica keeps the last accepted state in the replica's folder.
     pub fn cache(mut self, folder: impl Into<PathBuf>) -> Self {
         let key = self.cache.take().and_then(|cache| cache.key);
         let folder = folder.into();
@@ -254,8 +260,16 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
         })
     }
 
+    fn reader(&self) -> Reader {
+        let selector = &self.place.selector;
+        let types = (TypeId::of::<T>(), self.validator_type);
+        let options = (self.allows_empty_start, self.mirror.reveal.is_some());
+        Reader::of((types, &selector.roles, &selector.node, options))
+    }
+
     async fn open_in_cluster(self, client: Client) -> Result<Config<T>, ConfigError> {
         let (writer, reason) = (client.clone(), self.reveal_reason());
+        let reader = self.reader();
         let Self {
             allows_empty_start,
             prefix,
@@ -321,11 +335,27 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
             override_watcher: override_watcher.as_mut(),
             seen_revision: AtomicU64::new(0),
         };
+        let share = client.replica_caches().zip(instance.clone());
+        let share = share.map(|(caches, instance)| caches.report_share(instance));
         let reporter = instance.map(|name| client.reporter(name));
-        let started = source.start(start).await;
+        let mut earlier = match client.replica_caches().filter(|_| location.is_none()) {
+            Some(caches) => Some(EarlierStates::load(caches, &loader.prefix, reader).await),
+            None => None,
+        };
+        let started = match &mut earlier {
+            Some(earlier) => replica_start::start(&mut source, earlier, start).await,
+            None => source.start(start).await,
+        };
         if let (Err(error), Some(reporter)) = (&started, &reporter) {
-            let seen_revision = source.seen_revision.load(Ordering::Relaxed);
-            status_reporter::report_rejected(reporter, &loader, seen_revision, error).await;
+            let seen_revision = source.seen_revision();
+            status_reporter::report_rejected(
+                reporter,
+                share.as_ref(),
+                &loader,
+                seen_revision,
+                error,
+            )
+            .await;
         }
         let InitialConfig {
             mirror,
@@ -347,13 +377,20 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
             tasks.spawn(publish(client.clone(), schema));
         }
         if let Some(rejected) = rejected {
+            if earlier.is_some() {
+                // The mirror cannot tell when the last good state was current.
+                shared.mark_outdated(&mirror);
+            }
             shared.reject(rejected);
         }
         shared.note_override_problem(override_watcher.as_ref().and_then(OverrideWatcher::problem));
-        let fallback = Fallback::new(&client, location, snapshot.clone());
-        let queue = CacheQueue {
-            contested: cache.clone().filter(|cache| cache.is_in_use()),
-            ..CacheQueue::default()
+        let fallback = Fallback::new(&client, location, reader, snapshot.clone());
+        let queue = match earlier {
+            Some(earlier) => CacheQueue::of_replica(earlier.claim(revision, &mirror)),
+            None => CacheQueue {
+                contested: cache.clone().filter(|cache| cache.is_in_use()),
+                ..CacheQueue::default()
+            },
         };
         if let Some(cache) = cache {
             let writer = CacheWriter {
@@ -370,6 +407,7 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
         if let Some(reporter) = &reporter {
             let status_reporter = StatusReporter {
                 reporter: reporter.clone(),
+                share,
                 subject: Subject::config(&loader.prefix),
                 place: loader.place.clone(),
                 schema: schema_key.map(|key| key.to_string()),
@@ -382,6 +420,7 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
         let changes = mirror.watch_from(revision);
         if let Some(request) = save_request {
             queue.save(request).await;
+            queue.flush().await;
         }
         let loader = Arc::new(loader);
         let store = Store::Cluster {

@@ -109,48 +109,15 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigSource<'_, T> {
         }
     }
 
-    /// An override that exists at startup applies from the start.
-    async fn check_override(&mut self) {
-        if let Some(override_watcher) = &mut self.override_watcher
-            && override_watcher.file_exists().await
-        {
-            self.administrators
-                .wait_until_known(ADMINISTRATORS_TIMEOUT)
-                .await;
-            override_watcher.check_file().await;
-        }
+    pub(super) fn seen_revision(&self) -> u64 {
+        self.seen_revision.load(Ordering::Relaxed)
     }
 
-    /// Builds a configuration, with the override if the result is valid.
-    fn build(
+    /// Starts with the current state of a mirror.
+    pub(super) fn load_from_mirror(
         &mut self,
-        view: &MirrorView,
-        secrets: &SecretSnapshot,
-    ) -> Result<Loaded<T>, ConfigError> {
-        let Some(override_watcher) = &mut self.override_watcher else {
-            return self.loader.build(view, secrets, None);
-        };
-        let active = override_watcher.active().cloned();
-        let error = match self.loader.build(view, secrets, active.as_ref()) {
-            Err(error) if active.is_some() => error,
-            done => return done,
-        };
-        let without = self.loader.build(view, secrets, None)?;
-        override_watcher.reject(error, None);
-        Ok(without)
-    }
-}
-
-impl<T: DeserializeOwned + Send + Sync + 'static> StateSource for ConfigSource<'_, T> {
-    type Started = InitialConfig<T>;
-    type Error = ConfigError;
-
-    async fn load_from_server(
-        &mut self,
-        requirements: ServerRequirements,
+        mirror: Mirror,
     ) -> Result<InitialConfig<T>, ConfigError> {
-        let mirror = requirements.mirror(self.client, &self.loader.prefix, self.options.clone());
-        let mirror = mirror.await.map_err(|error| self.read_error(error))?;
         let snapshot = mirror
             .complete_snapshot()
             .unwrap_or_else(|| mirror.snapshot());
@@ -179,15 +146,62 @@ impl<T: DeserializeOwned + Send + Sync + 'static> StateSource for ConfigSource<'
         })
     }
 
+    /// An override that exists at startup applies from the start.
+    pub(super) async fn check_override(&mut self) {
+        if let Some(override_watcher) = &mut self.override_watcher
+            && override_watcher.file_exists().await
+        {
+            self.administrators
+                .wait_until_known(ADMINISTRATORS_TIMEOUT)
+                .await;
+            override_watcher.check_file().await;
+        }
+    }
+
+    /// Builds a configuration, with the override if the result is valid.
+    pub(super) fn build(
+        &mut self,
+        view: &MirrorView,
+        secrets: &SecretSnapshot,
+    ) -> Result<Loaded<T>, ConfigError> {
+        let Some(override_watcher) = &mut self.override_watcher else {
+            return self.loader.build(view, secrets, None);
+        };
+        let active = override_watcher.active().cloned();
+        let error = match self.loader.build(view, secrets, active.as_ref()) {
+            Err(error) if active.is_some() => error,
+            done => return done,
+        };
+        let without = self.loader.build(view, secrets, None)?;
+        override_watcher.reject(error, None);
+        Ok(without)
+    }
+}
+
+impl<T: DeserializeOwned + Send + Sync + 'static> StateSource for ConfigSource<'_, T> {
+    type Started = InitialConfig<T>;
+    type Error = ConfigError;
+
+    async fn load_from_server(
+        &mut self,
+        requirements: ServerRequirements,
+    ) -> Result<InitialConfig<T>, ConfigError> {
+        let mirror = requirements.mirror(self.client, &self.loader.prefix, self.options.clone());
+        let mirror = mirror.await.map_err(|error| self.read_error(error))?;
+        self.load_from_mirror(mirror)
+    }
+
     fn load_from_cache(
         &mut self,
         saved: &CachedState,
         server_error: Option<ConfigError>,
     ) -> Result<InitialConfig<T>, ConfigError> {
         let prefix = self.loader.prefix.clone();
+        // The history of an embedded replica has priority over the caches in its folder.
+        let seen = self.cache.map(|_| saved.seen());
         let mirror = self
             .client
-            .mirror_from(prefix, self.options.clone(), saved, None);
+            .mirror_from(prefix, self.options.clone(), saved, seen, None);
         let snapshot = MirrorSnapshot {
             view: Arc::new(saved.view.clone()),
             ..mirror.snapshot()

@@ -11,12 +11,14 @@ use tokio::{
 use super::{ConfigError, Shared, layers::Place, loader::ConfigLoader};
 use crate::{
     CacheStatus, Mirror, Origin, Report, ReportItem, ReportState, ReportedOverride, Reporter,
-    Rollout, Subject,
+    Rollout, Subject, config::cache::ReportShare,
 };
 
 /// Reports on one configuration.
 pub(super) struct StatusReporter<T> {
     pub(super) reporter: Reporter,
+    /// Only with an embedded replica.
+    pub(super) share: Option<ReportShare>,
     pub(super) subject: Subject,
     pub(super) place: Place,
     /// The key of the schema that this process uses.
@@ -27,7 +29,7 @@ pub(super) struct StatusReporter<T> {
 }
 
 impl<T: Send + Sync> StatusReporter<T> {
-    pub(super) async fn run(self) {
+    pub(super) async fn run(mut self) {
         let mut processed = self.shared.processed.subscribe();
         let mut pending = self.shared.pending.subscribe();
         let mut override_problem = self.shared.override_problem.subscribe();
@@ -47,13 +49,17 @@ impl<T: Send + Sync> StatusReporter<T> {
             let report_at = pending_since.map(|since: Instant| since + PENDING_DELAY);
             let wake_at = report_at.filter(|at| *at > now);
             if wake_at.is_none() {
-                self.reporter.tell(self.report());
+                self.reporter.tell(match &self.share {
+                    Some(share) => share.record(self.report()),
+                    None => self.report(),
+                });
             }
             let changed = tokio::select! {
                 changed = processed.changed() => changed,
                 changed = pending.changed() => changed,
                 changed = override_problem.changed() => changed,
                 changed = health.changed() => changed,
+                () = others_changed(&mut self.share) => Ok(()),
                 _ = ticks.tick() => Ok(()),
                 () = sleep_until(wake_at) => Ok(()),
             };
@@ -127,6 +133,7 @@ impl<T> StatusReporter<T> {
 /// delivery, since the process may exit.
 pub(super) async fn report_rejected<T>(
     reporter: &Reporter,
+    share: Option<&ReportShare>,
     loader: &ConfigLoader<T>,
     offered: u64,
     error: &ConfigError,
@@ -135,8 +142,11 @@ pub(super) async fn report_rejected<T>(
         return;
     }
     let subject = Subject::config(&loader.prefix);
-    let report = Report::rejected(subject, 0, offered, error);
-    reporter.tell(with_place(report, &loader.place));
+    let report = with_place(Report::rejected(subject, 0, offered, error), &loader.place);
+    reporter.tell(match share {
+        Some(share) => share.unless_outranked(report),
+        None => report,
+    });
     reporter.sent(FINAL_REPORT_TIMEOUT).await;
 }
 
@@ -145,6 +155,14 @@ fn with_place(report: Report, place: &Place) -> Report {
         node: place.selector.node.clone(),
         roles: place.selector.roles.clone(),
         ..report
+    }
+}
+
+/// Waits for a change of the replica's rejections, or forever without a replica.
+async fn others_changed(share: &mut Option<ReportShare>) {
+    match share {
+        Some(share) => share.changed().await,
+        None => std::future::pending().await,
     }
 }
 

@@ -2,13 +2,15 @@
 //!
 //! A new generation would not do: clients would carry it to the original cluster, and stop that for good.
 
-use std::{fs::File, time::SystemTime};
+use std::{fs::File, sync::Arc, time::SystemTime};
 
+use holdfast_client::last_good::ReplicaCaches;
 use holdfast_disk::SnapshotJob;
 use holdfast_kernel::dir::{
     NodeDir, files, node_key,
     starts::{Place, RecoverCalls},
 };
+use holdfast_seal::NodeKey;
 
 use super::{Examined, RecoverError, Recovered};
 use crate::{
@@ -29,6 +31,8 @@ pub(super) fn separate(
     let old = copy.dir.configuration();
     let mut moved = old.clone();
     moved.move_to(&place.advertise, Some(&place.listen));
+    let old_key = node_key::open(&copy.dir, &unlock)?;
+    let old_caches = old_key.as_ref().map(|key| caches(&copy.dir, key));
     let options = RestoreOptions {
         from: backup,
         dir: copy.workspace.path().join("node"),
@@ -38,12 +42,16 @@ pub(super) fn separate(
         http: moved.http,
         etcd: moved.etcd,
         trust: Trust::AsItSays,
-        holder: node_key::open(&copy.dir, &unlock)?.map(|key| Holder::Member(old.id, key)),
+        holder: old_key.map(|key| Holder::Member(old.id, key)),
         key_protector: old.key_protector,
         unlock,
     };
     let now = SystemTime::now();
     let mut new = restore(&options, now).map_err(|error| RecoverError::Copy(Box::new(error)))?;
+    if let Some((old_caches, key)) = old_caches.zip(node_key::open(&new.dir, &options.unlock)?) {
+        let transferred = old_caches.transfer_to(&caches(&new.dir, &key));
+        transferred.map_err(files::failed("could not copy", &copy.dir.client_caches()))?;
+    }
     new.dir.unlock_with(options.unlock);
     new.dir.protect_keys()?;
     new.dir.update_starts(|starts| {
@@ -56,6 +64,10 @@ pub(super) fn separate(
         revision: new.revision,
         leases_from: now,
     })
+}
+
+fn caches(dir: &NodeDir, key: &NodeKey) -> Arc<ReplicaCaches> {
+    ReplicaCaches::new(&dir.client_caches(), key.cache_key())
 }
 
 /// Returns the folder if its node would contact nobody: it is the only member, and has replaced none by a recovery.
