@@ -2,7 +2,7 @@
 
 mod administration;
 mod apps;
-mod browser;
+pub(crate) mod browser;
 mod changes;
 mod help_desk;
 mod http;
@@ -131,4 +131,5 @@ fn try_until<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> anyhow:
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Leaves any element or attribute that does not escape it.
-const HTML: &str = "\"'></textarea></title><img id=injected src=x onerror=alert(1)>&amp;";
+pub(crate) const HTML: &str =
+    "\"'></textarea></title><img id=injected src=x onerror=alert(1)>&amp;";

@@ -1,86 +1,131 @@
-//! The example of a web service with an embedded replica, used as its header says.
+//! The example of a product with an embedded replica, used as its header says.
 
-use std::{fs, process::Command, time::Duration};
+mod page;
+mod renaming;
+mod shop;
 
-use holdfast_tests::harness::{Folder, Process, binaries, http, ports, program::kvctl_json, wait};
+use std::fs;
+
+use holdfast_tests::harness::wait;
 use rustix::process::Signal;
+use serde_json::json;
 
-const TIMEOUT: Duration = Duration::from_secs(60);
+use self::shop::{PASSWORD, Site, TIMEOUT, new_certificate};
 
-struct Service {
-    process: Process,
-    http: String,
-}
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn three_shops_share_settings_and_certificate_and_survive_the_loss_of_one() {
+    let site = Site::new::<3>();
+    let mut shops = Vec::from_iter((0..3).map(|index| site.start(index)));
+    site.wait_for_voters(&shops[0]).await;
 
-impl Service {
-    fn start(folder: &Folder, name: &str, ports: [u16; 2], addresses: &str) -> Self {
-        let [http, listen] = ports.map(|port| format!("127.0.0.1:{port}"));
-        let mut command = Command::new(binaries::example("embedded_service"));
-        command.arg(folder.join(name)).arg(&http).arg(listen);
-        command.env("ADDRESSES", addresses);
-        command.env("CLUSTER_SECRET", "a secret of at least 32 characters");
-        let log = folder.join(format!("{name}.log"));
-        Self {
-            process: Process::spawn(&mut command, &log).unwrap(),
-            http,
-        }
+    let mut form = shops[0].json("/settings").await;
+    let mut stale = shops[1].json("/settings").await;
+    form["settings"]["greeting"] = json!("hello");
+    form["settings"]["mail_password"] = json!(MAIL_PASSWORD);
+    assert_eq!(shops[2].save(&form).0, 200);
+    stale["settings"]["greeting"] = json!("too late");
+    assert_eq!(shops[1].save(&stale).0, 409);
+    shops[0].wait_for_greeting("hello").await;
+    let mut form = shops[0].json("/settings").await;
+    assert!(!form.to_string().contains(MAIL_PASSWORD));
+    form["settings"]["report_minutes"] = json!("often");
+    let (status, message) = shops[0].save(&form);
+    assert_eq!(status, 422);
+    assert!(message.contains("report_minutes"), "{message}");
+
+    let files = new_certificate(&site.folder, "uploaded");
+    let [certificate, key] = files.map(|file| fs::read_to_string(file).unwrap());
+    let upload = |pem: &str| shops[0].send("PUT", "/certificate", pem).unwrap().0;
+    assert_eq!(upload(&certificate), 422);
+    assert_eq!(upload(&format!("{key}{certificate}")), 200);
+    for shop in &shops {
+        shop.wait_for_certificate(&certificate).await;
     }
 
-    /// Repeats the request until it succeeds.
-    async fn request(&self, method: &str, path: &str, body: &str) -> String {
-        wait::until(&format!("{method} {path}"), TIMEOUT, || async {
-            let answer = http::request(&self.http, method, path, body).await.ok();
-            answer.and_then(|(status, body)| (status == 200).then_some(body))
-        })
-        .await
-        .unwrap()
-    }
+    let mut killed = shops.remove(shop::job_runner(&shops).await);
+    killed.process.kill();
+    shop::job_runner(&shops).await;
+    let mut form = shops[0].json("/settings").await;
+    form["settings"]["greeting"] = json!("still here");
+    assert_eq!(shops[0].save(&form).0, 200);
+    shops[1].wait_for_greeting("still here").await;
+
+    let mut again = site.start(killed.index);
+    again.wait_for_greeting("still here").await;
+    again.wait_for_certificate(&certificate).await;
+    again.process.signal(Signal::INT);
+    assert!(again.process.wait(TIMEOUT).unwrap().success());
+    let log = fs::read_to_string(again.process.log()).unwrap();
+    assert!(!log.contains("panicked") && !log.contains(MAIL_PASSWORD));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn three_services_with_embedded_replicas_survive_the_loss_of_one() {
-    let folder = Folder::new().unwrap();
-    let mut ports = ports::free();
-    ports.sort_unstable();
-    let [a, b, c, d, e, f] = ports;
-    let addresses = [b, d, f].map(|port| format!("127.0.0.1:{port}")).join(",");
-    let mut first = Service::start(&folder, "a", [a, b], &addresses);
-    let second = Service::start(&folder, "b", [c, d], &addresses);
-    let third = Service::start(&folder, "c", [e, f], &addresses);
-    third.request("GET", "/ready", "").await;
+async fn the_survivor_of_two_shops_stays_ready_and_restarts() {
+    let site = Site::new::<2>();
+    let [mut lost, mut survivor] = [0, 1].map(|index| site.start(index));
+    site.wait_for_voters(&lost).await;
+    let mut form = lost.json("/settings").await;
+    form["settings"]["greeting"] = json!("hello");
+    form["settings"]["mail_password"] = json!(MAIL_PASSWORD);
+    assert_eq!(lost.save(&form).0, 200);
+    survivor.wait_for_greeting("hello").await;
+    let mut form = survivor.json("/settings").await;
 
-    first.request("PUT", "/greeting", "hello").await;
-    assert_eq!(third.request("GET", "/greeting", "").await, "hello");
-    let (status, _) = http::request(&third.http, "GET", "/nothing", "")
-        .await
-        .unwrap();
-    assert_eq!(status, 404);
-
-    // An operator sees the cluster, too. New replicas get a vote when they have caught up.
-    let context = folder.join("a/context/admin.toml");
-    wait::until("three voters", TIMEOUT, || async {
-        let status = kvctl_json(&context, &["status"]).await;
-        let members = status["members"].as_array()?.iter();
-        let voters =
-            members.filter(|member| member["role"] == "voter" && member["reachable"] == true);
-        (voters.count() == 3).then_some(())
+    lost.process.kill();
+    wait::until("the finding", TIMEOUT, || async {
+        let findings = survivor.json("/status").await["findings"].to_string();
+        findings.contains("1 of 2 voters").then_some(())
     })
     .await
     .unwrap();
+    assert_eq!(survivor.send("GET", "/ready", "").unwrap().0, 200);
+    form["settings"]["greeting"] = json!("alone");
+    assert_eq!(survivor.save(&form).0, 503);
 
-    // The first one leads.
-    first.process.signal(Signal::KILL);
-    first.process.wait(TIMEOUT).unwrap();
-    second.request("PUT", "/greeting", "still here").await;
-    assert_eq!(third.request("GET", "/greeting", "").await, "still here");
-
-    let mut again = Service::start(&folder, "a", [a, b], &addresses);
-    assert_eq!(again.request("GET", "/greeting", "").await, "still here");
-    again.process.signal(Signal::INT);
-    assert!(again.process.wait(TIMEOUT).unwrap().success());
-    assert!(
-        !fs::read_to_string(folder.join("a.log"))
-            .unwrap()
-            .contains("panicked")
-    );
+    survivor.process.kill();
+    let survivor = site.start(1);
+    survivor.wait_for_greeting("hello").await;
+    assert_eq!(survivor.send("GET", "/ready", "").unwrap().0, 200);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_shop_needs_its_password_for_the_admin_routes_and_its_passphrase_to_start() {
+    let site = Site::new::<1>();
+    let mut shop = site.start(0);
+    shop.wait_for_greeting("Welcome").await;
+    let wrong = [
+        None,
+        Some("Ada:".to_owned()),
+        Some(format!("Ada:{PASSWORD}x")),
+        Some(format!(":{PASSWORD}")),
+    ];
+    for (method, path) in [
+        ("GET", "/settings"),
+        ("PUT", "/settings"),
+        ("GET", "/history"),
+        ("POST", "/undo/1"),
+        ("PUT", "/certificate"),
+        ("POST", "/key"),
+        ("POST", "/backup"),
+        ("GET", "/status"),
+    ] {
+        for credentials in &wrong {
+            let answer = shop.send_as(credentials.as_deref(), method, path, "");
+            let answer = answer.unwrap();
+            assert_eq!(answer.status(), 401, "{method} {path}");
+            // A browser would remember the password, and add it to requests from other sites.
+            assert!(!answer.headers().contains_key("www-authenticate"));
+        }
+    }
+
+    let findings = shop.json("/status").await["findings"].to_string();
+    assert!(!findings.contains("operator's key"), "{findings}");
+    shop.process.kill();
+    let mut command = site.command(0);
+    let mut other = site.spawn(0, command.env("PASSPHRASE", "another passphrase"));
+    assert!(!other.process.wait(TIMEOUT).unwrap().success());
+    let log = fs::read_to_string(other.process.log()).unwrap();
+    assert!(log.contains("passphrase"), "{log}");
+}
+
+const MAIL_PASSWORD: &str = "the password of the mail server";

@@ -184,7 +184,8 @@ async fn refusals(client: &Client, revision: Revision) -> Vec<String> {
         messages.push(error.to_string());
     }
     match client.rollback("app/".into(), revision, "").await {
-        Err(WriteError::Refused { reason, message }) if reason == Reason::Compacted => {
+        Err(WriteError::Refused { reason, message }) => {
+            assert_eq!(reason, Reason::Compacted);
             messages.push(message);
         }
         other => panic!("{other:?}"),

@@ -14,16 +14,16 @@ use serde_json::{Value as Json, json};
 
 use super::{http, try_until, until};
 
-pub(super) struct Browser {
+pub(crate) struct Browser {
     driver: Process,
     address: String,
     session: String,
     /// The profile and the downloads.
-    pub(super) folder: Folder,
+    pub(crate) folder: Folder,
 }
 
 impl Browser {
-    pub(super) fn start() -> Self {
+    pub(crate) fn start() -> Self {
         let [chromium, driver] = ["chromium", "chromedriver"].map(|name| find(name).expect(name));
         let (folder, [port]) = (Folder::new().unwrap(), ports::free());
         let mut command = Command::new(driver);
@@ -57,13 +57,13 @@ impl Browser {
     }
 
     /// Loads a URL, which may be relative to the current page.
-    pub(super) fn open(&self, url: &str) {
+    pub(crate) fn open(&self, url: &str) {
         let url = self.evaluate(&format!("new URL({}, location).href", json!(url)));
         self.post("/url", json!({ "url": url }));
     }
 
     /// Clicks the first link or button with this text or title.
-    pub(super) fn click(&self, text: &str) {
+    pub(crate) fn click(&self, text: &str) {
         let path = format!("(//a|//button)[normalize-space()='{text}' or @title='{text}']");
         self.post(
             &format!("{}/click", self.element("xpath", &path)),
@@ -72,22 +72,33 @@ impl Browser {
     }
 
     /// Clicks, and waits for the next page.
-    pub(super) fn follow(&self, text: &str) {
+    pub(crate) fn follow(&self, text: &str) {
         self.evaluate("window.isPrevious = true");
         self.click(text);
         self.wait("!window.isPrevious");
     }
 
     /// Sets a field of a form.
-    pub(super) fn fill(&self, name: &str, value: &str) {
+    pub(crate) fn fill(&self, name: &str, value: &str) {
         self.evaluate(&format!(
             "document.querySelector('[name={name}]:not(button)').value = {}",
             json!(value)
         ));
     }
 
+    /// Chooses the files of an upload.
+    pub(crate) fn choose_files(&self, name: &str, files: &[PathBuf]) {
+        let field = self.element("css selector", &format!("[name={name}]"));
+        let files = Vec::from_iter(files.iter().map(|file| file.to_str().unwrap()));
+        self.post(&format!("{field}/clear"), json!({}));
+        self.post(
+            &format!("{field}/value"),
+            json!({ "text": files.join("\n") }),
+        );
+    }
+
     /// Presses keys, wherever the focus is.
-    pub(super) fn press(&self, keys: &str) {
+    pub(crate) fn press(&self, keys: &str) {
         let strokes = keys
             .chars()
             .flat_map(|key| ["keyDown", "keyUp"].map(|kind| json!({ "type": kind, "value": key })));
@@ -98,7 +109,7 @@ impl Browser {
 
     /// Waits until one of the selected elements shows the text.
     #[track_caller]
-    pub(super) fn expect(&self, selector: &str, text: &str) {
+    pub(crate) fn expect(&self, selector: &str, text: &str) {
         let (selector, text) = (json!(selector), json!(text));
         self.wait(&format!(
             "[...document.querySelectorAll({selector})].some(one => one.innerText.includes({text}))"
@@ -106,7 +117,7 @@ impl Browser {
         assert_eq!(self.count("#injected"), 0, "user data became HTML");
     }
 
-    pub(super) fn count(&self, selector: &str) -> u64 {
+    pub(crate) fn count(&self, selector: &str) -> u64 {
         self.evaluate(&format!(
             "document.querySelectorAll({}).length",
             json!(selector)
@@ -116,7 +127,7 @@ impl Browser {
     }
 
     /// Whether the document contains the text anywhere, visible or not.
-    pub(super) fn contains(&self, text: &str) -> bool {
+    pub(crate) fn contains(&self, text: &str) -> bool {
         self.evaluate("document.documentElement.outerHTML")
             .as_str()
             .unwrap()
@@ -125,7 +136,7 @@ impl Browser {
 
     /// Waits until the page has loaded and a JavaScript expression is true.
     #[track_caller]
-    pub(super) fn wait(&self, condition: &str) {
+    pub(crate) fn wait(&self, condition: &str) {
         let script = format!("document.readyState == 'complete' && ({condition})");
         if let Err(error) = try_until(condition, || {
             self.try_evaluate(&script).ok().filter(|is| *is == true)
@@ -138,12 +149,12 @@ impl Browser {
     }
 
     #[track_caller]
-    pub(super) fn evaluate(&self, expression: &str) -> Json {
+    pub(crate) fn evaluate(&self, expression: &str) -> Json {
         self.try_evaluate(expression).unwrap()
     }
 
     /// Checks that the page fits a phone and has labels. Saves pictures if `$HOLDFAST_SCREENSHOTS` names a folder.
-    pub(super) fn check_layout(&self, name: &str) {
+    pub(crate) fn check_layout(&self, name: &str) {
         assert_eq!(
             self.count(":is(input, select, textarea):not([type=hidden], [aria-label], label *)"),
             0,
@@ -185,24 +196,24 @@ impl Browser {
     }
 
     /// `name=value`, also of a cookie that scripts cannot read.
-    pub(super) fn cookie(&self, name: &str) -> String {
+    pub(crate) fn cookie(&self, name: &str) -> String {
         let found = self.call("GET", &format!("/cookie/{name}"), json!({}));
         format!("{name}={}", found.unwrap()["value"].as_str().unwrap())
     }
 
-    pub(super) fn delete_cookie(&self, name: &str) {
+    pub(crate) fn delete_cookie(&self, name: &str) {
         let path = format!("/cookie/{name}");
         self.call("DELETE", &path, json!({})).unwrap();
     }
 
     /// Forgets the sessions of all sites.
-    pub(super) fn clear_cookies(&self) {
+    pub(crate) fn clear_cookies(&self) {
         let command = json!({ "cmd": "Network.clearBrowserCookies", "params": {} });
         self.post("/goog/cdp/execute", command);
     }
 
     #[track_caller]
-    pub(super) fn post(&self, path: &str, body: Json) -> Json {
+    pub(crate) fn post(&self, path: &str, body: Json) -> Json {
         self.call("POST", path, body).unwrap()
     }
 
@@ -267,8 +278,8 @@ fn find(program: &str) -> Option<PathBuf> {
         .find(|file| file.is_file())
 }
 
-pub(super) const ENTER: char = '\u{e007}';
-pub(super) const TAB: char = '\u{e004}';
+pub(crate) const ENTER: char = '\u{e007}';
+pub(crate) const TAB: char = '\u{e004}';
 
 const ARGUMENTS: &[&str] = &[
     "--headless",

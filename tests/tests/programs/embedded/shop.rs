@@ -1,0 +1,206 @@
+//! Instances of the example, and an HTTPS client for them.
+
+use std::{fs, path::PathBuf, process::Command, sync::Arc, time::Duration};
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use holdfast_tests::harness::{
+    Folder, Process, binaries, ports,
+    program::{kvctl, run},
+    wait,
+};
+use serde_json::Value as Json;
+use ureq::{
+    Agent, Body,
+    http::{Request, Response},
+    tls::{Certificate, TlsConfig},
+};
+
+pub(super) const PASSWORD: &str = "the administrators' password: äöü";
+pub(super) const RECOVERY_SECRET: &str = "another secret of at least 32 characters";
+const PASSPHRASE: &str = "the passphrase of the folder";
+pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The folders and addresses of one installation.
+pub(super) struct Site {
+    pub(super) folder: Folder,
+    https: Vec<String>,
+    /// The lowest first.
+    replicas: Vec<String>,
+}
+
+/// A running instance.
+pub(super) struct Shop {
+    pub(super) process: Process,
+    pub(super) index: usize,
+    pub(super) url: String,
+}
+
+impl Site {
+    pub(super) fn new<const INSTANCES: usize>() -> Self {
+        let addresses = || {
+            let mut ports = ports::free::<INSTANCES>();
+            ports.sort_unstable();
+            ports.map(|port| format!("127.0.0.1:{port}")).to_vec()
+        };
+        Self {
+            folder: Folder::new().unwrap(),
+            https: addresses(),
+            replicas: addresses(),
+        }
+    }
+
+    pub(super) fn start(&self, index: usize) -> Shop {
+        self.spawn(index, &mut self.command(index))
+    }
+
+    pub(super) fn command(&self, index: usize) -> Command {
+        let mut command = Command::new(binaries::example("embedded_service"));
+        command.arg(self.folder.join(index.to_string()));
+        command.args([&self.https[index], &self.replicas[index]]);
+        command.env("ADDRESSES", self.replicas.join(",")).envs([
+            ("CLUSTER_SECRET", "a secret of at least 32 characters"),
+            ("RECOVERY_SECRET", RECOVERY_SECRET),
+            ("PASSPHRASE", PASSPHRASE),
+            ("ADMIN_PASSWORD", PASSWORD),
+        ]);
+        command
+    }
+
+    pub(super) fn spawn(&self, index: usize, command: &mut Command) -> Shop {
+        let log = self.folder.join(format!("{index}.log"));
+        Shop {
+            process: Process::spawn(command, &log).unwrap(),
+            index,
+            url: format!("https://{}", self.https[index]),
+        }
+    }
+
+    /// New replicas get a vote when they have caught up. An operator sees that, with a context from the folder of the founder.
+    pub(super) async fn wait_for_voters(&self, founder: &Shop) {
+        founder.wait_for_greeting("Welcome").await;
+        let mut renew = tokio::process::Command::new(binaries::kvd());
+        renew.args(["operator", "renew", "--dir", "0", "--out", "context"]);
+        renew.current_dir(self.folder.path());
+        run(renew.env("HOLDFAST_PASSPHRASE", PASSPHRASE))
+            .await
+            .success();
+        let context = self.folder.join("context/admin.toml");
+        wait::until("the voters", TIMEOUT, || async {
+            let status = kvctl(&context, &["-o", "json", "status"]).await.stdout;
+            let status: Json = serde_json::from_str(&status).ok()?;
+            let members = status["members"].as_array()?.iter();
+            let voters = members.filter(|it| it["role"] == "voter" && it["reachable"] == true);
+            (voters.count() == self.replicas.len()).then_some(())
+        })
+        .await
+        .unwrap();
+    }
+}
+
+impl Shop {
+    /// The status and the body of the answer to an administrator. Accepts any certificate.
+    pub(super) fn send(
+        &self,
+        method: &str,
+        path: &str,
+        body: &str,
+    ) -> anyhow::Result<(u16, String)> {
+        let mut answer = self.send_as(Some(&format!("Ada:{PASSWORD}")), method, path, body)?;
+        Ok((
+            answer.status().as_u16(),
+            answer.body_mut().read_to_string()?,
+        ))
+    }
+
+    pub(super) fn send_as(
+        &self,
+        credentials: Option<&str>,
+        method: &str,
+        path: &str,
+        body: &str,
+    ) -> anyhow::Result<Response<Body>> {
+        let url = format!("{}{path}", self.url);
+        let mut request = Request::builder().method(method).uri(url);
+        if let Some(credentials) = credentials {
+            let encoded = BASE64_STANDARD.encode(credentials);
+            request = request.header("authorization", format!("Basic {encoded}"));
+        }
+        Ok(agent(None).run(request.body(body)?)?)
+    }
+
+    pub(super) fn save(&self, form: &Json) -> (u16, String) {
+        self.send("PUT", "/settings", &form.to_string()).unwrap()
+    }
+
+    /// Repeats the request until it succeeds.
+    pub(super) async fn json(&self, path: &str) -> Json {
+        let body = wait::until(path, TIMEOUT, || async {
+            let (status, body) = self.send("GET", path, "").ok()?;
+            (status == 200).then_some(body)
+        });
+        serde_json::from_str(&body.await.unwrap()).unwrap()
+    }
+
+    pub(super) async fn wait_for_greeting(&self, greeting: &str) {
+        let is_served = || {
+            let answer = self.send("GET", "/greeting", "");
+            answer.is_ok_and(|(_, body)| body == greeting)
+        };
+        self.wait_for(greeting, is_served).await;
+    }
+
+    /// Waits until a client that trusts only this certificate can connect.
+    pub(super) async fn wait_for_certificate(&self, pem: &str) {
+        let (agent, url) = (agent(Some(pem)), format!("{}/ready", self.url));
+        let is_served = || agent.get(&url).call().is_ok();
+        self.wait_for("the certificate", is_served).await;
+    }
+
+    async fn wait_for(&self, what: &str, condition: impl Fn() -> bool) {
+        if let Err(error) = wait::until_true(what, TIMEOUT, condition).await {
+            let log = fs::read_to_string(self.process.log()).unwrap();
+            panic!("{error}; the log is:\n{log}");
+        }
+    }
+}
+
+/// Waits until exactly one of the instances runs the job, and returns its position.
+pub(super) async fn job_runner(shops: &[Shop]) -> usize {
+    let runner = wait::until("one runner of the job", TIMEOUT, || async {
+        let mut runners = Vec::new();
+        for (position, shop) in shops.iter().enumerate() {
+            runners.extend((shop.json("/status").await["runs_job"] == true).then_some(position));
+        }
+        assert!(runners.len() <= 1, "{runners:?} run the job");
+        runners.pop()
+    });
+    runner.await.unwrap()
+}
+
+/// The files of a self-signed certificate for 127.0.0.1, and of its key.
+pub(super) fn new_certificate(folder: &Folder, subject: &str) -> [PathBuf; 2] {
+    let mut openssl = Command::new("openssl");
+    let arguments = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 365 -keyout web.key -out web.crt \
+        -addext subjectAltName=IP:127.0.0.1,DNS:localhost -addext basicConstraints=CA:FALSE -subj";
+    openssl
+        .args(arguments.split(' '))
+        .arg(format!("/CN={subject}"));
+    let output = openssl.current_dir(folder.path()).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    ["web.crt", "web.key"].map(|name| folder.join(name))
+}
+
+fn agent(trusted: Option<&str>) -> Agent {
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let tls = TlsConfig::builder().unversioned_rustls_crypto_provider(provider);
+    let tls = match trusted {
+        Some(pem) => tls.root_certs([Certificate::from_pem(pem.as_bytes()).unwrap()].into()),
+        None => tls.disable_verification(true),
+    };
+    let config = Agent::config_builder()
+        .tls_config(tls.build())
+        .proxy(None)
+        .http_status_as_error(false)
+        .timeout_global(Some(TIMEOUT));
+    config.build().into()
+}
