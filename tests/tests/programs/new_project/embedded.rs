@@ -15,10 +15,13 @@ use super::{Instance, TIMEOUT, build_project, code_blocks, leader_of_three_voter
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "nightly: builds a project with the newest dependencies"]
 async fn first_embedded_replicas_of_the_manual_survive_outages() {
-    let [main, test, certificate, repairs] = code_blocks("embedding", "rust").try_into().unwrap();
+    let blocks = code_blocks("embedding", "rust");
+    let [main, test, certificate, repairs, route] = blocks.try_into().unwrap();
+    assert!(route.lines().count() <= 20);
     let main = main.replace("    let node", &format!("{repairs}\n    let node"));
     let main = main.replace("    let config", &format!("{certificate}\n    let config"));
-    let program = build_project("embedding", &format!("{main}\n\n{test}\n")).await;
+    let source = [&main, &test, &route, ROUTE_TEST].join("\n\n");
+    let program = build_project("embedding", &source).await;
     let mut site = Site::new(program);
     let mut order = [0, 1, 2];
     order.shuffle(&mut rand::rng());
@@ -149,3 +152,33 @@ impl Site {
 }
 
 const CHANGED: &str = "40 s, 4711";
+
+/// Runs in the project of the guide.
+const ROUTE_TEST: &str = r#"
+#[tokio::test]
+async fn the_route_saves_a_secret_and_reports_conflicts() -> anyhow::Result<()> {
+    let folder = tempfile::tempdir()?;
+    let replica = Embedded::new(folder.path())
+        .listen("127.0.0.1:0")
+        .cluster("a secret that only this test uses", ["127.0.0.1:0"])
+        .recovery_secret("another secret that only this test uses");
+    let node = replica.start().await?;
+    let client = node.client();
+    client.put("app/timeout", 30).await?;
+    client.put("app/card", "4711").await?;
+    client.secrets().put("app/password", "old").await?;
+    let config = State(client.config::<Settings>("app/").reveal("test").open().await?);
+
+    let mut form = show(config.clone()).await.unwrap();
+    assert_ne!(form.settings["password"], "old");
+    form.settings["password"] = "new".into();
+    save(config.clone(), form.clone()).await.unwrap();
+    assert_eq!(client.secrets().reveal("app/password").await?.secret.expose(), b"new");
+    assert_eq!(save(config.clone(), form).await.unwrap_err().0, StatusCode::CONFLICT);
+
+    let mut form = show(config.clone()).await.unwrap();
+    form.settings["timeout"] = "soon".into();
+    assert_eq!(save(config, form).await.unwrap_err().0, StatusCode::UNPROCESSABLE_ENTITY);
+    Ok(())
+}
+"#;
