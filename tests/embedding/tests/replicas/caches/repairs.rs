@@ -1,8 +1,9 @@
 //! The caches after a recovery, a restore, or a return to older data.
 
-use std::fs;
+use std::{fs, path::Path};
 
 use super::{contents, offer, replica, set_limit, shop};
+use crate::releases::unpack;
 use crate::site::{OTHER_SECRET, SECRET, Site, TIMEOUT, recover, start};
 
 #[tokio::test]
@@ -78,4 +79,17 @@ async fn older_data_has_priority_over_the_cache_of_an_ended_history() {
         node.ready().await;
         assert_eq!(shop(&node).open().await.unwrap().load().limit, 1);
     }
+}
+
+#[tokio::test]
+async fn folders_of_an_earlier_release_get_caches() {
+    let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("../releases");
+    let site = unpack(&releases.join("8113dfc4/replicas.tar.gz"));
+    let run = |index| start(replica(&site, index));
+    let (first, second) = tokio::join!(run(0), run(1));
+    set_limit(&first.client(), "1").await;
+    let config = shop(&first).open().await.unwrap();
+    assert!(!offer(&first, &config, "many").await);
+    drop((first, second));
+    assert_eq!(shop(&run(0).await).open().await.unwrap().load().limit, 1);
 }
