@@ -14,6 +14,7 @@ mod messages;
 mod one_cluster;
 mod openssl;
 mod panics;
+mod product;
 mod releases;
 mod restore;
 mod secrets;

@@ -1,0 +1,73 @@
+//! Generated histories of a whole product: three processes with embedded replicas, managed only through their admin pages.
+//! No step waits until the replicas agree.
+//!
+//! 1. An instance starts again with its folder and its type. A new replica starts too, once a running instance of its type has
+//!    reported the rejection.
+//! 2. In the end all instances have the same settings and certificate, and an acknowledged save is never lost or mixed.
+//! 3. No file in any folder, no log and no form contains a password.
+//!
+//! | files | content |
+//! |---|---|
+//! | `program`, `settings` | the product, in an older and a newer version |
+//! | `instance`, `protocol` | its processes, and how the test talks to them |
+//! | `steps`, `admin`, `edits`, `machines`, `world` | what people do, and what happens to the machines |
+//! | `oracle`, `model`, `leaks` | what must be true |
+
+mod admin;
+mod edits;
+mod instance;
+mod leaks;
+mod machines;
+mod model;
+mod oracle;
+mod program;
+mod protocol;
+mod settings;
+mod steps;
+mod world;
+
+use std::collections::BTreeSet;
+
+use self::{steps::Effect, world::World};
+
+#[tokio::test]
+#[ignore = "ci: needs openssl, and takes a minute"]
+async fn a_product_restarts_and_keeps_its_saves() {
+    run_histories(0, 3).await;
+}
+
+#[tokio::test]
+#[ignore = "nightly: many histories with real replicas"]
+async fn a_product_restarts_and_keeps_its_saves_with_new_seeds() {
+    run_histories(rand::random::<u32>().into(), 60).await;
+}
+
+/// Some effects depend on a race, so further histories follow until each effect has occurred.
+async fn run_histories(first_seed: u64, count: u64) {
+    if let Ok(seed) = std::env::var("HOLDFAST_SEED") {
+        run_history(seed.parse().unwrap()).await;
+        return;
+    }
+    let mut missing = BTreeSet::from(Effect::ALL);
+    for number in 0..count + MAX_FURTHER_HISTORIES {
+        missing = &missing - &run_history(first_seed + number).await;
+        if number + 1 >= count && missing.is_empty() {
+            return;
+        }
+    }
+    panic!("no history had {missing:?}");
+}
+
+async fn run_history(seed: u64) -> BTreeSet<Effect> {
+    println!("HOLDFAST_SEED={seed}");
+    let mut world = World::begin(seed).await;
+    for (step, seed) in steps::generate(seed) {
+        println!("{step:?}");
+        world.take(step, seed).await;
+    }
+    let effects = world.end().await;
+    println!("effects: {effects:?}");
+    effects
+}
+
+const MAX_FURTHER_HISTORIES: u64 = 12;

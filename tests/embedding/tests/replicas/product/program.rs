@@ -1,0 +1,285 @@
+//! The product, as its maker would write it from the manual. It sets no cache, time limit or start policy.
+
+use std::{error::Error, fmt::Debug, io, process, sync::Arc, thread, time::Duration};
+
+use holdfast_server::{
+    Embedded,
+    client::{
+        Client, Config, ConfigError, PutOptions, RangeOptions, ReadError, Revision, Value,
+        WriteError,
+        admin::ReportState,
+        certificates::{IssueCertificate, KeyedCertificate, TlsCertificate},
+        config::{SaveError, Saved},
+        kv::HistoryOptions,
+    },
+};
+use serde_json::Value as Json;
+use tokio::{net::TcpListener, sync::mpsc, task::JoinSet};
+
+use super::{
+    protocol::{Arguments, Input, MARK, Output, Reply, Request, Running},
+    settings::{self, Newer, Older, PREFIX, Settings, Version},
+};
+use crate::{
+    openssl,
+    site::{OTHER_SECRET, RECOVERY_SECRET, SECRET, TIMEOUT},
+};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "child: of the histories of a product"]
+async fn run_product() {
+    let filter = std::env::var("RUST_LOG").unwrap_or_else(|_| "holdfast=info".to_owned());
+    let log = tracing_subscriber::fmt().with_env_filter(filter);
+    log.with_ansi(false).with_writer(io::stderr).init();
+    let mut inputs = read_inputs();
+    let Some(Input {
+        id,
+        request: Request::Start(arguments),
+    }) = inputs.recv().await
+    else {
+        panic!("the first request is not the start");
+    };
+    let ended = match arguments.version {
+        Version::Older => run::<Older>(id, arguments, inputs).await,
+        Version::Newer => run::<Newer>(id, arguments, inputs).await,
+    };
+    if let Err(error) = ended {
+        let reply = match error.downcast_ref() {
+            Some(ConfigError::Field(_) | ConfigError::Invalid(_) | ConfigError::Panicked) => {
+                Reply::Invalid(error.to_string())
+            }
+            _ => fault(error),
+        };
+        send(&Output::Reply(id, reply));
+    }
+}
+
+async fn run<T: Settings>(
+    start: u64,
+    arguments: Arguments,
+    mut inputs: mpsc::UnboundedReceiver<Input>,
+) -> Result<(), Box<dyn Error>> {
+    let mut replica = Embedded::new(&arguments.dir)
+        .listen(&arguments.address)
+        .cluster(SECRET, &arguments.replicas)
+        .recovery_secret(RECOVERY_SECRET);
+    if arguments.has_passphrase {
+        replica = replica.passphrase(OTHER_SECRET);
+    }
+    if arguments.replaces {
+        replica.replace().await?;
+    }
+    let node = replica.start().await?;
+    let page = Arc::new(Page::<T>::open(node.client(), node.name().to_string()).await?);
+
+    let mut tasks = JoinSet::new();
+    let listener = TcpListener::bind(&arguments.https).await?;
+    tasks.spawn(openssl::serve(listener, page.certificate.clone()));
+    tasks.spawn(Arc::clone(&page).announce_settings());
+    send(&Output::Reply(start, page.running()));
+    while let Some(Input { id, request }) = inputs.recv().await {
+        if matches!(request, Request::Stop) {
+            break;
+        }
+        let page = Arc::clone(&page);
+        tasks.spawn(async move { send(&Output::Reply(id, page.answer(request).await)) });
+    }
+    node.shutdown().await;
+    Ok(())
+}
+
+struct Page<T> {
+    client: Client,
+    node: String,
+    config: Config<T>,
+    certificate: TlsCertificate,
+}
+
+impl<T: Settings> Page<T> {
+    async fn open(client: Client, node: String) -> Result<Self, Box<dyn Error>> {
+        let config = client
+            .config(PREFIX)
+            .defaults(settings::defaults())
+            .allow_empty_start()
+            .validate(T::validate)
+            .reveal("the product starts")
+            .open()
+            .await?;
+        let first = IssueCertificate {
+            names: vec!["localhost".into()],
+            ..IssueCertificate::default()
+        };
+        client
+            .certificates()
+            .create_if_absent(&WEB.parse()?, first)
+            .await?;
+        let certificate = client.tls_certificate(WEB.parse()?).open().await?;
+        Ok(Self {
+            client,
+            node,
+            config,
+            certificate,
+        })
+    }
+
+    async fn announce_settings(self: Arc<Self>) {
+        let mut changes = self.config.subscribe();
+        changes.mark_changed();
+        while changes.changed().await.is_ok() {
+            let settings = Arc::clone(&changes.borrow_and_update());
+            send(&Output::Uses(serde_json::to_value(&*settings).unwrap()));
+        }
+    }
+
+    async fn answer(&self, request: Request) -> Reply {
+        match request {
+            Request::Form => self
+                .config
+                .form()
+                .await
+                .map_or_else(save_error, Reply::Form),
+            Request::Save { form, note } => saved(self.config.save(&form, &note).await),
+            Request::Undo { form, to, note } => {
+                let to = Revision::new(to).unwrap();
+                saved(self.config.undo(&form, to, &note).await)
+            }
+            Request::Put { key, value, note } => self.put(key, &value, note).await,
+            Request::Upload { certificate, key } => self.upload(&certificate, &key).await,
+            Request::CatchUp => self.catch_up().await.unwrap_or_else(read_error),
+            Request::History => self.history().await.unwrap_or_else(read_error),
+            Request::Start(_) | Request::Stop => unreachable!("`run` handles these"),
+        }
+    }
+
+    async fn put(&self, key: String, value: &Json, note: String) -> Reply {
+        let value = match value.as_i64() {
+            Some(number) => Value::from(number),
+            None => Value::from(value.as_str().unwrap()),
+        };
+        let options = PutOptions {
+            note,
+            ..PutOptions::default()
+        };
+        let written = self.client.put_with(key, value, options).await;
+        written.map_or_else(write_error, |it| Reply::Written(it.revision.get()))
+    }
+
+    async fn upload(&self, certificate: &str, key: &str) -> Reply {
+        let pair = KeyedCertificate::from_pem(certificate.as_bytes(), key.as_bytes()).unwrap();
+        let (certificates, name) = (self.client.certificates(), WEB.parse().unwrap());
+        let written = certificates.import(&name, &pair, None, "").await;
+        written.map_or_else(write_error, |it| Reply::Written(it.revision.get()))
+    }
+
+    async fn catch_up(&self) -> Result<Reply, ReadError> {
+        let newest = self
+            .client
+            .range(PREFIX, RangeOptions::default())
+            .await?
+            .revision;
+        if !self.config.wait_for(newest, TIMEOUT / 2).await {
+            return Ok(fault((
+                "the instance lacks revision",
+                newest,
+                self.config.status(),
+            )));
+        }
+        // The test has a deadline for the reply.
+        while !self.has_reported().await {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        Ok(self.running())
+    }
+
+    async fn has_reported(&self) -> bool {
+        let Some(rejected) = self.config.status().rejected else {
+            return true;
+        };
+        let entries = self.client.fleet().list(PREFIX).await.map(|it| it.entries);
+        let mut own = entries
+            .iter()
+            .flatten()
+            .filter(|it| it.instance.contains(&self.node));
+        own.any(|it| {
+            it.report.state == ReportState::Rejected && it.report.offered >= rejected.revision
+        })
+    }
+
+    async fn history(&self) -> Result<Reply, ReadError> {
+        let history = self
+            .client
+            .history(PREFIX, HistoryOptions::default())
+            .await?;
+        assert!(!history.more);
+        let entries = history.versions.into_iter().map(|it| it.entry);
+        Ok(Reply::History(
+            entries.map(|it| (it.modified.get(), it.note)).collect(),
+        ))
+    }
+
+    fn running(&self) -> Reply {
+        let status = self.config.status();
+        let problems = [
+            status.problem,
+            status.cache_problem,
+            self.certificate.status().problem,
+        ];
+        Reply::Running(Running {
+            settings: serde_json::to_value(&*self.config.load_full()).unwrap(),
+            rejects_newest: status.rejected.is_some(),
+            problems: problems.into_iter().flatten().collect(),
+        })
+    }
+}
+
+fn saved(result: Result<Saved, SaveError>) -> Reply {
+    result.map_or_else(save_error, |saved| Reply::Written(saved.revision))
+}
+
+fn save_error(error: SaveError) -> Reply {
+    match error {
+        SaveError::Conflict => Reply::Conflict,
+        SaveError::Rejected(_) | SaveError::Field(_) => Reply::Invalid(error.to_string()),
+        SaveError::Read(error) => read_error(error),
+        SaveError::Write(error) => write_error(error),
+        other => fault(other),
+    }
+}
+
+fn read_error(error: ReadError) -> Reply {
+    match error {
+        ReadError::Unreachable { .. } => Reply::Unavailable(error.to_string()),
+        other => fault(other),
+    }
+}
+
+fn write_error(error: WriteError) -> Reply {
+    match error {
+        WriteError::Unknown { .. } => Reply::Unknown,
+        WriteError::Unreachable { .. } => Reply::Unavailable(error.to_string()),
+        other => fault(other),
+    }
+}
+
+fn fault(error: impl Debug) -> Reply {
+    Reply::Fault(format!("{error:?}"))
+}
+
+/// Ends the process when the test has ended.
+fn read_inputs() -> mpsc::UnboundedReceiver<Input> {
+    let (sender, receiver) = mpsc::unbounded_channel();
+    thread::spawn(move || {
+        for line in io::stdin().lines().map_while(Result::ok) {
+            drop(sender.send(serde_json::from_str(&line).unwrap()));
+        }
+        process::exit(0);
+    });
+    receiver
+}
+
+fn send(output: &Output) {
+    println!("{MARK}{}", serde_json::to_string(output).unwrap());
+}
+
+const WEB: &str = "web";
+const POLL_INTERVAL: Duration = Duration::from_millis(20);

@@ -1,0 +1,91 @@
+//! The lines of JSON between the test and an instance. They stand for the admin page.
+
+use std::path::PathBuf;
+
+use holdfast_server::client::Form;
+use serde::{Deserialize, Serialize};
+use serde_json::Value as Json;
+
+use super::settings::Version;
+
+/// Begins each [`Output`], because the test runner writes to the same pipe.
+pub(super) const MARK: &str = "product: ";
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Arguments {
+    pub(super) dir: PathBuf,
+    pub(super) address: String,
+    pub(super) replicas: Vec<String>,
+    pub(super) https: String,
+    pub(super) has_passphrase: bool,
+    pub(super) version: Version,
+    pub(super) replaces: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Input {
+    pub(super) id: u64,
+    pub(super) request: Request,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) enum Request {
+    /// The first request. Replies with [`Reply::Running`] or [`Reply::Invalid`].
+    Start(Arguments),
+    Form,
+    Save {
+        form: Form,
+        note: String,
+    },
+    Undo {
+        form: Form,
+        to: u64,
+        note: String,
+    },
+    Put {
+        key: String,
+        value: Json,
+        note: String,
+    },
+    Upload {
+        certificate: String,
+        key: String,
+    },
+    /// Replies with [`Reply::Running`] when the instance has the newest settings, or the cluster knows that it rejects them.
+    CatchUp,
+    History,
+    Stop,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) enum Output {
+    Reply(u64, Reply),
+    /// The program has begun to use these settings.
+    Uses(Json),
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) enum Reply {
+    Running(Running),
+    Form(Form),
+    /// The revisions of the settings with their notes.
+    History(Vec<(u64, String)>),
+    /// With the revision.
+    Written(u64),
+    Conflict,
+    /// The type rejects the settings.
+    Invalid(String),
+    /// No majority was reached, and nothing was written.
+    Unavailable(String),
+    /// The process has ended or the time has run out, so a write may have been applied.
+    Unknown,
+    /// An error that no history may cause.
+    Fault(String),
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Running {
+    pub(super) settings: Json,
+    pub(super) rejects_newest: bool,
+    pub(super) problems: Vec<String>,
+}

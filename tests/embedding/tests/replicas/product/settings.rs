@@ -1,0 +1,115 @@
+//! The settings of the product. The newer version adds a field, a secret within a map, and a variant that the older one rejects.
+
+use std::collections::BTreeMap;
+
+use holdfast_server::client::Secret;
+use serde::{Deserialize, Serialize, Serializer, de::DeserializeOwned};
+use serde_json::{Value as Json, json};
+
+pub(super) const PREFIX: &str = "app/";
+/// `validate` panics if the lower limit has this value.
+pub(super) const FATAL_LIMIT: u64 = 0;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) enum Version {
+    Older,
+    Newer,
+}
+
+/// Serializes with its passwords, so that the test sees what the program uses.
+pub(super) trait Settings: DeserializeOwned + Serialize + Send + Sync + 'static {
+    fn limits(&self) -> &Limits;
+
+    fn validate(&self) -> Result<(), &'static str> {
+        let limits = self.limits();
+        assert_ne!(limits.low, FATAL_LIMIT, "an intended bug of the product");
+        if limits.low > limits.high {
+            return Err("the limits are in the wrong order");
+        }
+        Ok(())
+    }
+}
+
+pub(super) fn defaults() -> Json {
+    json!({"stamp": "none", "limits": {"low": 1, "high": 2}, "ratio": 0.5, "mode": "open"})
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Limits {
+    low: u64,
+    high: u64,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Older {
+    /// Names the last save.
+    stamp: String,
+    limits: Limits,
+    ratio: f64,
+    mode: OlderMode,
+    password: Option<Password>,
+    #[serde(default)]
+    directories: BTreeMap<String, OlderDirectory>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum OlderMode {
+    Open,
+    Closed,
+}
+
+#[derive(Serialize, Deserialize)]
+struct OlderDirectory {
+    url: String,
+    password: Password,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Newer {
+    stamp: String,
+    limits: Limits,
+    ratio: f64,
+    mode: NewerMode,
+    password: Option<Password>,
+    #[serde(default)]
+    directories: BTreeMap<String, NewerDirectory>,
+    theme: Option<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum NewerMode {
+    Open,
+    Closed,
+    Audited,
+}
+
+#[derive(Serialize, Deserialize)]
+struct NewerDirectory {
+    url: String,
+    password: Password,
+    token: Option<Password>,
+}
+
+impl Settings for Older {
+    fn limits(&self) -> &Limits {
+        &self.limits
+    }
+}
+
+impl Settings for Newer {
+    fn limits(&self) -> &Limits {
+        &self.limits
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(transparent)]
+struct Password(Secret<String>);
+
+impl Serialize for Password {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self.0.expose())
+    }
+}
