@@ -16,6 +16,13 @@ impl LeaseId {
     pub fn get(self) -> u64 {
         self.0.get()
     }
+
+    /// Whether a key of this lease is that of a lock or an election: its last part is the id. etcd's clients omit the
+    /// leading zeros.
+    pub fn is_lock_key(self, key: &[u8]) -> bool {
+        let last = key.rsplit(|byte| *byte == b'/').next().unwrap_or_default();
+        last == self.to_string().as_bytes() || last == format!("{:x}", self.0).as_bytes()
+    }
 }
 
 impl fmt::Display for LeaseId {

@@ -43,19 +43,8 @@ pub fn holder_by_name<'a>(state: &'a State, name: &[u8]) -> Option<(&'a Key, &'a
         .min_by_key(|(key, entry)| (entry.meta.created, *key))
 }
 
-/// Whether a key of this lease has the form of a contender's.
-pub(crate) fn is_contender_key(key: &Key, lease: LeaseId) -> bool {
-    let mut parts = key.as_bytes().rsplit(|byte| *byte == b'/');
-    parts.next().is_some_and(|last| names_lease(last, lease))
-}
-
 /// Whether `rest`, which follows `NAME/`, is the lease id of the entry.
 fn is_contender(rest: &[u8], entry: &Entry) -> bool {
     let lease = entry.meta.lease;
-    lease.is_some_and(|lease| names_lease(rest, lease))
-}
-
-/// etcd clients omit leading zeros.
-fn names_lease(text: &[u8], lease: LeaseId) -> bool {
-    text == lease.to_string().as_bytes() || text == format!("{:x}", lease.get()).as_bytes()
+    !rest.contains(&b'/') && lease.is_some_and(|lease| lease.is_lock_key(rest))
 }

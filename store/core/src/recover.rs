@@ -13,7 +13,6 @@ use holdfast_proto::{NodeId, NodeName, Timestamp};
 use crate::{
     COMMANDS_VERSION, RESTORE_REVISION_GAP, State,
     commit::Stamp,
-    lock,
     member::{Member, Role},
     recent::RecentChanges,
     token::Tokens,
@@ -54,7 +53,7 @@ impl State {
     pub fn longest_lock_ms(&self) -> u64 {
         let locking = self.leases().filter(|(id, lease)| {
             let mut keys = lease.keys.iter();
-            keys.any(|key| lock::is_contender_key(key, *id))
+            keys.any(|key| id.is_lock_key(key.as_bytes()))
         });
         locking.map(|(_, lease)| lease.ttl_ms).max().unwrap_or(0)
     }

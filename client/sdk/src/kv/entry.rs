@@ -68,6 +68,11 @@ impl Entry {
         }
     }
 
+    /// Whether it stands for a holder or a waiter of a lock or an election: its key is leased, and ends with the lease's id.
+    pub fn is_lock_key(&self) -> bool {
+        (self.lease).is_some_and(|lease| lease.is_lock_key(self.key.as_bytes()))
+    }
+
     /// Whether the value is secret. `value` is then empty; see [`crate::SecretsClient::reveal`].
     pub fn is_secret(&self) -> bool {
         matches!(self.value, Some(Value::Sealed(_)))
