@@ -6,7 +6,7 @@ use std::{
     net::IpAddr,
 };
 
-use holdfast_proto::Value;
+use holdfast_proto::{LeaseId, Value};
 
 use crate::rollout;
 
@@ -102,6 +102,14 @@ pub fn split_name(name: &str) -> Result<(&str, Layer), &'static str> {
     }
 }
 
+/// Whether a reader of settings passes over a key as that of a lock or an election. `name` follows the reader's prefix.
+///
+/// Directly below the prefix, one with a value stays, because services publish their addresses under the ids of their leases.
+pub fn is_lock(name: &[u8], lease: Option<LeaseId>, value: Option<&Value>) -> bool {
+    let is_address = !name.contains(&b'/') && value.is_some_and(|value| !is_blank(value));
+    !is_address && lease.is_some_and(|lease| lease.is_lock_key(name))
+}
+
 /// Whether a key describes the file that was imported to its folder.
 pub fn describes_import(key: &[u8]) -> bool {
     has_role(key, IMPORT_ROLE)
@@ -151,6 +159,15 @@ pub fn drop_outdated_marks<T>(
 /// its values: they would refuse `null`, and apply no defaults to `{}`.
 pub const EMPTY_ROLE: &str = "_empty";
 const EMPTY_PART: &str = "/_";
+
+/// Our locks have empty text, and those of etcd's clients have no bytes.
+fn is_blank(value: &Value) -> bool {
+    match value {
+        Value::Text(text) => text.is_empty(),
+        Value::Bytes(bytes) => bytes.is_empty(),
+        _ => false,
+    }
+}
 
 fn has_role(key: &[u8], role: &str) -> bool {
     let rest = key.strip_suffix(role.as_bytes());

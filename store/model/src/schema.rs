@@ -15,12 +15,13 @@ mod tests;
 #[cfg(feature = "schema-checks")]
 mod tree;
 
-use holdfast_proto::{Key, KeyError};
+use holdfast_proto::{Key, KeyError, LeaseId, Value};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
 use crate::{
     format,
+    layer::is_lock,
     record::{Violation, require},
 };
 
@@ -64,6 +65,10 @@ pub struct ConfigSchema {
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lenient: bool,
+    /// Whether the service passes over the keys of locks, as the SDK and the agent do from 0.2.4 on.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skips_locks: bool,
 }
 
 impl ConfigSchema {
@@ -85,7 +90,15 @@ impl ConfigSchema {
             defaults: Json::Null,
             reported: false,
             lenient: false,
+            skips_locks: true,
         }
+    }
+
+    /// Whether its service reads this version of a key.
+    #[doc(hidden)]
+    pub fn covers(&self, key: &Key, lease: Option<LeaseId>, value: &Value) -> bool {
+        let name = key.as_bytes().strip_prefix(self.prefix.as_bytes());
+        name.is_some_and(|name| !(self.skips_locks && is_lock(name, lease, Some(value))))
     }
 
     /// The key under which it is stored.

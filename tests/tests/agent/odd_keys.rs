@@ -68,3 +68,16 @@ async fn an_odd_key_holds_back_only_the_file_that_would_contain_it() {
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_keys_of_locks_and_elections_are_in_no_file() {
+    let (cluster, client) = one_node().await;
+    put(&client, &[("app/greeting", "one")]).await;
+    let _lock = client.lock("app/job", Default::default()).await.unwrap();
+    let election = client.election("app/scheduler");
+    let _leader = election.campaign("here", Default::default()).await.unwrap();
+    let mut agent = Agent::new(&cluster, "locks", SETTINGS).unwrap();
+    agent.start().unwrap();
+    until("the set", || agent.join("app/current/all.env").exists()).await;
+    assert_eq!(agent.read("app/current/all.env"), "greeting=one\n");
+}

@@ -112,6 +112,23 @@ async fn a_schema_without_effect_replaces_no_other() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_the_schema_of_a_released_service_checks_the_names_of_locks() {
+    let (_cluster, admin) = start(1).await;
+    let mut released: serde_json::Value = serde_json::from_str(&schema("shop/", "web")).unwrap();
+    released.as_object_mut().unwrap().remove("skips_locks");
+    admin
+        .ok(&format!("put schemas/shop/web/1 {released}"))
+        .await;
+    admin.refused("lock shop/job -- true", "(web 1)").await;
+
+    let mut present = released;
+    present["skips_locks"] = true.into();
+    admin.ok(&format!("put schemas/shop/web/1 {present}")).await;
+    admin.ok("lock shop/job -- true").await;
+    admin.refused("put shop/job/a 1", "(web 1)").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn schemas_give_types_and_are_checked_in_every_preview() {
     let (cluster, admin) = start(1).await;
     admin.ok("put app/t 900 --type integer").await;
@@ -131,8 +148,7 @@ async fn schemas_give_types_and_are_checked_in_every_preview() {
     );
     admin.ok("put app/t 30").await;
 
-    admin.refused("lock app/t -- true", "no key below t").await;
-    admin.ok("lock app/other -- true").await;
+    admin.ok("lock app/t -- true").await;
     admin.ok("put app/db/pool 8").await;
     admin.ok("put app/level 2").await;
     assert_eq!(admin.json("get app/level").await["type"], "integer");

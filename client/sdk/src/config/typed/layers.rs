@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use holdfast_model::{
-    layer::{Layer, Selector, drop_outdated_marks, split_name},
+    layer::{Layer, Selector, drop_outdated_marks, is_lock, split_name},
     rollout,
 };
 
@@ -63,7 +63,7 @@ impl Place {
     }
 
     /// Returns the entry that applies to each field under a prefix. Field names have their parts
-    /// joined with `/`. Fails if a key is neither a valid field nor an override.
+    /// joined with `/`. The keys of locks and elections are no fields. Fails if a key is neither a valid field nor an override.
     pub fn choose(
         &self,
         prefix: &str,
@@ -86,7 +86,7 @@ impl Place {
         let mut invalid = Vec::new();
         let in_rollout = self.is_in_rollout(prefix, view);
         let rank = |layer: &Layer| self.selector.rank(layer, in_rollout);
-        for entry in view.iter() {
+        for entry in settings(prefix, view) {
             let (field, layer) = match split(prefix, entry) {
                 Ok(split) => split,
                 Err(why) => {
@@ -151,6 +151,18 @@ pub struct InvalidKey {
     pub key: Key,
     /// The reason, and what to write instead.
     pub why: &'static str,
+}
+
+/// The entries of a view without those of locks and elections.
+pub(super) fn settings<'a>(
+    prefix: &'a str,
+    view: &'a MirrorView,
+) -> impl Iterator<Item = &'a Arc<Entry>> {
+    view.iter().filter(|entry| {
+        let key = entry.key.as_bytes();
+        let name = key.strip_prefix(prefix.as_bytes()).unwrap_or(key);
+        !is_lock(name, entry.lease, entry.value.as_ref())
+    })
 }
 
 /// Splits a key into field and layer.

@@ -20,7 +20,7 @@ use serde_json::{Map, Value as Json};
 use super::{
     ConfigError, Loaded,
     deserialize::{self, Inquiry, Node, Usage},
-    layers::{Chosen, InvalidKey, Place},
+    layers::{self, Chosen, InvalidKey, Place},
     open::Validator,
     sources::Sources,
     unused,
@@ -58,7 +58,7 @@ impl<T: DeserializeOwned> ConfigLoader<T> {
         secrets: &SecretSnapshot,
         active_override: Option<&Arc<Override>>,
     ) -> Result<Loaded<T>, ConfigError> {
-        if view.is_empty() && !self.accepts_empty.load(Ordering::Relaxed) {
+        if self.is_empty(view) && !self.accepts_empty.load(Ordering::Relaxed) {
             return Err(ConfigError::Empty {
                 prefix: self.prefix.clone(),
             });
@@ -113,7 +113,11 @@ impl<T: DeserializeOwned> ConfigLoader<T> {
     /// Once the service has had keys, their deletion does not return it to its defaults.
     pub(super) fn record_used(&self, view: &MirrorView) {
         self.accepts_empty
-            .fetch_and(view.is_empty(), Ordering::Relaxed);
+            .fetch_and(self.is_empty(view), Ordering::Relaxed);
+    }
+
+    fn is_empty(&self, view: &MirrorView) -> bool {
+        layers::settings(&self.prefix, view).next().is_none()
     }
 
     /// Selects the secrets that a service at this place may read: not those of other nodes, roles or fields.

@@ -44,18 +44,21 @@ impl Published {
         {
             self.covered(range).for_each(|part| review.rely_on(part));
         }
-        let changed: Vec<&str> = review
+        let changed: Vec<Key> = review
             .changed
             .iter()
             .filter(|key| is_checked(review, key))
-            .filter_map(Key::as_str)
+            .cloned()
             .collect();
         let mut found = Vec::new();
         for (key, checker) in self.valid() {
             let schema = checker.schema();
             let names: Vec<&str> = changed
                 .iter()
-                .filter_map(|key| key.strip_prefix(&schema.prefix))
+                .filter(|key| {
+                    is_read(review.before, schema, key) || is_read(review.after, schema, key)
+                })
+                .filter_map(|key| key.as_str()?.strip_prefix(&schema.prefix))
                 .collect();
             if names.is_empty() {
                 continue;
@@ -127,6 +130,12 @@ fn is_checked(review: &Review<'_>, key: &Key) -> bool {
     }
 }
 
+/// Whether a key exists, and the service of a schema reads it.
+fn is_read(state: &State, schema: &ConfigSchema, key: &Key) -> bool {
+    let entry = state.get(key.as_bytes());
+    entry.is_some_and(|entry| schema.covers(key, entry.meta.lease, &entry.value))
+}
+
 /// A schema for the whole store does not describe the records in it.
 fn is_record(state: &State, key: &Key) -> bool {
     records::kind(state, key).is_some_and(|kind| kind != Record::Staged)
@@ -164,7 +173,9 @@ fn caused(review: &Review<'_>, checker: &SchemaChecker, names: &[&str]) -> BTree
                 &place,
                 state
                     .range(&range)
-                    .filter(|(key, _)| !is_record(state, key))
+                    .filter(|(key, _)| {
+                        !is_record(state, key) && is_read(state, checker.schema(), key)
+                    })
                     .map(|(key, entry)| (key, &entry.value)),
             )
         };

@@ -48,6 +48,8 @@ impl Check {
         let prefix = import_prefix(&self.prefix);
         let range = KeyRange::prefix(prefix.clone());
         let present = client.range_all(range, RangeOptions::default()).await?;
+        let leases = present.entries.iter().map(|it| (it.key.clone(), it.lease));
+        let leases: BTreeMap<_, _> = leases.collect();
         let present = present.entries.into_iter();
         let mut entries: BTreeMap<Key, Value> = present
             .filter_map(|entry| Some((entry.key, entry.value?)))
@@ -79,7 +81,10 @@ impl Check {
                 continue;
             }
             services += 1;
-            for problem in checker.check(&Place::default(), &entries) {
+            let lease = |key| leases.get(key).copied().flatten();
+            let read =
+                (entries.iter()).filter(|(key, value)| schema.covers(key, lease(*key), value));
+            for problem in checker.check(&Place::default(), read) {
                 let service = format!("{} {}", schema.service, schema.version);
                 problems.push((format!("{}{problem}", schema.prefix), service));
             }

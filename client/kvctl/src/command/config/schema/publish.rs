@@ -94,7 +94,9 @@ async fn violations(client: &Client, checker: &SchemaChecker) -> BTreeSet<String
     let values = || {
         entries
             .iter()
-            .filter_map(|entry| Some((&entry.key, entry.value.as_ref()?)))
+            .filter_map(|entry| Some((&entry.key, entry.lease, entry.value.as_ref()?)))
+            .filter(|(key, lease, value)| checker.schema().covers(key, *lease, value))
+            .map(|(key, _, value)| (key, value))
     };
     let places = Selector::named_by(entries.iter().filter_map(|entry| entry.key.as_str()));
     let problems = places.flat_map(|place| checker.check(&place, values()));
