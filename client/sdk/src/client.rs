@@ -31,6 +31,7 @@ use crate::{
     ClientOptions, ConnectError, Context, ReadRouting,
     config::{cache::ReplicaCaches, key_marks::AllMarks},
     context::srv_name,
+    coordination::key_watch::ObservedHolds,
     transport::{
         carrier::{Carrier, InProcess},
         connect::Dialer,
@@ -87,6 +88,8 @@ pub(crate) struct Inner {
     refreshing: AtomicBool,
     /// When the nodes were last told that this client renews leases.
     announced_at: Mutex<Option<Instant>>,
+    /// Limits the holds that observe their keys.
+    observed_holds: ObservedHolds,
     earlier_mirrors: EarlierMirrors,
     /// The [marks](crate::config::key_marks) of all handles, whatever caches they have.
     key_marks: AllMarks,
@@ -208,6 +211,10 @@ impl Client {
         self
     }
 
+    pub(crate) fn observed_holds(&self) -> &ObservedHolds {
+        &self.inner.observed_holds
+    }
+
     pub(crate) fn replica_name(&self) -> Option<&str> {
         Some(&self.inner.replica.get()?.name)
     }
@@ -265,6 +272,7 @@ impl Client {
             replica: OnceLock::new(),
             refreshing: AtomicBool::new(false),
             announced_at: Mutex::default(),
+            observed_holds: ObservedHolds::default(),
             earlier_mirrors: EarlierMirrors::default(),
             key_marks: AllMarks::default(),
             outage: Mutex::default(),

@@ -10,6 +10,9 @@ use super::{IfRemoved, Node, Stopped};
 impl Node {
     /// Stops the node: transfers leadership, completes pending requests, ends watches with a hint to use another node, and
     /// marks the shutdown as clean.
+    ///
+    /// Calls of [`Node::client`] that wait for a lock or an election fail, and leave its queue. A lock that the program still
+    /// holds ends with its lease.
     pub async fn shutdown(self) {
         self.stop_serving().await;
     }
@@ -18,6 +21,7 @@ impl Node {
         Box::pin(async move {
             tracing::info!(node = %self.context.name, "the node is stopping");
             self.serving.report_stopping().await;
+            self.dismiss_own_waiters().await;
             self.transfer_leadership().await;
             if let Some(caches) = &self.caches {
                 drop(tokio::time::timeout(DRAIN_TIMEOUT, caches.flush()).await);
@@ -46,6 +50,18 @@ impl Node {
             self.serving.end(CLOSE_TIMEOUT).await;
             tracing::info!(node = %self.context.name, "the node has stopped");
         })
+    }
+
+    async fn dismiss_own_waiters(&self) {
+        let dismissing = self.context.own_waiters.dismiss();
+        if tokio::time::timeout(DISMISS_TIMEOUT, dismissing)
+            .await
+            .is_err()
+        {
+            tracing::warn!(
+                "this program still waits for a lock, until the lease of that call expires"
+            );
+        }
     }
 
     async fn transfer_leadership(&self) {
@@ -117,6 +133,8 @@ impl Node {
     }
 }
 
+/// Limit for removing the waiters of this node's own client, which needs a majority.
+const DISMISS_TIMEOUT: Duration = Duration::from_secs(2);
 const TRANSFER_TIMEOUT: Duration = Duration::from_millis(2_500);
 /// Limit for pending requests at shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);

@@ -102,3 +102,19 @@ async fn a_command_ends_without_servers_and_may_leave_a_daemon_by_itself() {
             .contains("was lost")
     );
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_command_is_stopped_when_the_key_of_its_lock_is_deleted() {
+    let cluster = Cluster::of(1).await.unwrap();
+    let (mut holder, _, child) = hold(&cluster, "job").await;
+    let context = cluster.context_file();
+    let keys = kvctl(&context, &["-o", "json", "list", "job/"])
+        .await
+        .success();
+    let key = keys
+        .split('"')
+        .find(|it| it.len() > 4 && it.starts_with("job/"));
+    kvctl(&context, &["delete", key.unwrap()]).await.success();
+    assert_eq!(holder.wait(TIMEOUT).unwrap().code(), Some(1));
+    assert!(!is_running(child));
+}

@@ -12,7 +12,7 @@ use tonic::{Status, Streaming};
 
 use crate::{
     Client, Entry, Hold, LockError, LockOptions, ReadError, WatchError, WriteError,
-    coordination::hold::{LockRequest, LockResponse},
+    coordination::queue::{LockRequest, LockResponse},
     error::Failure,
     kv::entry::InvalidResponse,
     reason::{self, FailureClass, describe},
@@ -59,6 +59,8 @@ pub struct Observer {
     /// The last delivered version; `None` before the first response.
     seen: Option<Option<(Revision, crate::Timestamp)>>,
     failures: u32,
+    /// A reader that pauses would block a shared connection.
+    has_own_connection: bool,
 }
 
 impl Client {
@@ -78,7 +80,7 @@ impl Election {
         value: impl Into<Value>,
         options: LockOptions,
     ) -> Result<Leadership, LockError> {
-        // The server always queues a campaign, so check first if the caller does not want to wait.
+        // This spares a candidate that does not want to wait its lease and its place in the queue.
         if options.wait == Some(Duration::ZERO) && matches!(self.leader().await, Ok(Some(_))) {
             return Err(LockError::Held {
                 name: self.name.clone(),
@@ -115,13 +117,22 @@ impl Election {
         Ok(response.message.leader.map(Entry::from_wire).transpose()?)
     }
 
-    /// Observes the current leader and all later ones.
+    /// Observes the leader. A reader that is slower than the changes skips some leaders, but always gets the newest one.
     pub fn observe(&self) -> Observer {
         Observer {
             election: self.clone(),
             responses: None,
             seen: None,
             failures: 0,
+            has_own_connection: true,
+        }
+    }
+
+    /// The same without a handshake, for a task that never stops reading.
+    pub(super) fn observe_on_shared_connection(&self) -> Observer {
+        Observer {
+            has_own_connection: false,
+            ..self.observe()
         }
     }
 }
@@ -160,6 +171,8 @@ impl Deref for Leadership {
 }
 
 impl LockResponse for v1::CampaignResponse {
+    const ALWAYS_QUEUES: bool = true;
+
     fn granted(self) -> Option<(u64, Bytes)> {
         (self.token != 0).then_some((self.token, self.key))
     }
@@ -169,7 +182,7 @@ impl LockResponse for v1::CampaignResponse {
 type CutOff = AbortOnDropHandle<()>;
 
 impl Observer {
-    /// Waits for the next leader, or a new value of the current one; `None`: there is no leader.
+    /// Waits for a newer leader, or a new value of the current one; `None`: there is no leader.
     /// Continues across lost connections. Cancel safe.
     pub async fn next(&mut self) -> Result<Option<Entry>, WatchError> {
         loop {
@@ -203,7 +216,11 @@ impl Observer {
             let node = node.ok_or_else(ended)?;
             let asked_at = Instant::now();
             let limit = client.options().attempt_timeout;
-            let attempt = Attempt::isolated(&node, limit);
+            let attempt = if self.has_own_connection {
+                Attempt::isolated(&node, limit)
+            } else {
+                Attempt::new(&node, limit)
+            };
             let mut lock = attempt.lock();
             let request = v1::LeaderRequest {
                 name: self.election.name.clone(),

@@ -7,7 +7,7 @@ use holdfast_proto::v1;
 
 use crate::{
     Client, Hold, LockError, LockOptions,
-    coordination::hold::{LockRequest, LockResponse},
+    coordination::queue::{LockRequest, LockResponse},
 };
 
 /// An acquired lock; see [`Hold`]. Dropping it releases the lock in the background.
@@ -77,6 +77,8 @@ impl Deref for LockGuard {
 }
 
 impl LockResponse for v1::LockAcquireResponse {
+    const ALWAYS_QUEUES: bool = false;
+
     fn granted(self) -> Option<(u64, Bytes)> {
         self.held.then_some((self.token, self.key))
     }

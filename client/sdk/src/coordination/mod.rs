@@ -4,8 +4,10 @@
 
 pub(crate) mod election;
 pub(crate) mod hold;
+pub(crate) mod key_watch;
 pub(crate) mod lease;
 pub(crate) mod lock;
+mod queue;
 
 pub use self::{
     election::{Election, Leadership, Observer},

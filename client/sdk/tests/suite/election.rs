@@ -1,4 +1,4 @@
-//! Elections: one leader at a time, and observers that miss no leader during failovers.
+//! Elections: one leader at a time, and observers that follow it during failovers.
 
 use std::time::{Duration, Instant};
 

@@ -172,3 +172,19 @@ async fn releasing_a_lost_lock_reports_the_loss() {
     let error = guard.release().await.unwrap_err();
     assert!(matches!(error, LockError::Lost { .. }), "{error}");
 }
+
+#[tokio::test]
+async fn a_hold_outlasts_its_broken_stream_and_ends_with_its_key() {
+    let mut cluster = Cluster::start(2);
+    let client = cluster.client(|_| {});
+    let guard = client.lock("door", LockOptions::default()).await.unwrap();
+    for victim in [0, 1, 0] {
+        cluster.nodes[victim].kill();
+        client.put("key", "value").await.unwrap();
+        cluster.nodes[victim].restart();
+    }
+    assert!(guard.is_held());
+    cluster.shared.state().lock_queue.clear();
+    cluster.shared.changed.send_modify(|_| {});
+    wait_until("the loss", async || !guard.is_held()).await;
+}

@@ -97,6 +97,11 @@ impl Caller {
         &self.0.author
     }
 
+    /// Whether it is the program that embeds this node.
+    pub(crate) fn is_embedded(&self) -> bool {
+        *self.0.author == *EMBEDDED && self.0.certificate.is_none()
+    }
+
     /// The identity in the certificate.
     pub fn identity(&self) -> Option<&Identity> {
         self.0.peer.0.as_ref()

@@ -56,9 +56,8 @@ impl Lock for LockService {
         let request = request.into_inner();
         let (name, lease) = parse_contender(&request.name, request.lease)?;
         self.permit(&caller, &name, lease, short).await?;
-        let author = caller.author().to_string();
         let mut contender =
-            Contender::enter(&self.context, &name, lease, None, author, short).await?;
+            Contender::enter(&self.context, &name, lease, None, &caller, short).await?;
         let held = if request.wait {
             contender.wait(long).await?;
             // The caller's rights may have changed while it waited.
@@ -98,12 +97,11 @@ impl Lock for LockService {
         let request = request.into_inner();
         let (name, lease) = parse_contender(&request.name, request.lease)?;
         self.permit(&caller, &name, lease, short).await?;
-        let author = caller.author().to_string();
         let value = request
             .value
             .ok_or_else(|| invalid("a campaign needs a value for the leader to proclaim"))?;
         let mut contender =
-            Contender::enter(&self.context, &name, lease, Some(value), author, short).await?;
+            Contender::enter(&self.context, &name, lease, Some(value), &caller, short).await?;
         contender.wait(long).await?;
         self.permit(&caller, &name, lease, in_a_moment()).await?;
         contender.keep();

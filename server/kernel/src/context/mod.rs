@@ -16,6 +16,7 @@ pub mod instance;
 pub mod leader;
 pub mod listed;
 pub(crate) mod outage;
+pub mod own_waiters;
 pub mod peers;
 pub mod program;
 pub mod range_counts;
@@ -95,6 +96,7 @@ pub struct NodeContext {
     /// [`Replica::membership_index`], as of a moment ago.
     pub(crate) members_version: AtomicU64,
     pub in_flight: InFlight,
+    pub own_waiters: own_waiters::OwnWaiters,
 
     // Its health.
     pub fence: Fence,
@@ -180,6 +182,7 @@ impl NodeContext {
             range_counts: range_counts::RangeCounts::default(),
             in_flight: InFlight::default(),
             closing: CancellationToken::new(),
+            own_waiters: own_waiters::OwnWaiters::default(),
         }
     }
 

@@ -10,6 +10,7 @@ mod faults;
 mod guest;
 mod history;
 mod later_life;
+mod locks;
 mod messages;
 mod one_cluster;
 mod openssl;

@@ -158,17 +158,18 @@ impl Context {
     fn leads(&self) -> v1::LeaderResponse {
         let header = self.header();
         let state = self.shared.state();
-        let leader = state.lock_queue.first().and_then(|(lease, token)| {
-            let (value, modified) = state.proclaimed.get(lease)?;
-            (*modified != 0).then(|| v1::Entry {
+        let leader = state.lock_queue.first().map(|(lease, token)| {
+            let of_lock = (holdfast_proto::Value::from("").into(), *token);
+            let (value, modified) = state.proclaimed.get(lease).unwrap_or(&of_lock);
+            v1::Entry {
                 key: format!("office/{lease:016x}").into(),
                 value: Some(value.clone()),
                 created: *token,
-                modified: *modified,
+                modified: *modified.max(token),
                 version: 1,
                 lease: *lease,
                 ..v1::Entry::default()
-            })
+            }
         });
         v1::LeaderResponse { header, leader }
     }

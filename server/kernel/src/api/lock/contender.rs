@@ -11,9 +11,11 @@ use holdfast_proto::{
     log::v1::reply,
     v1::{self, compare, operation::Operation as Kind},
 };
-use tonic::Status;
+use tokio_util::task::task_tracker::TaskTrackerToken;
+use tonic::{Code, Status};
 
 use crate::{
+    access::Caller,
     admission::{Actor, Change, Write},
     api::transaction::{delete, has, step},
     context::{NodeContext, deadline},
@@ -30,6 +32,8 @@ pub(crate) struct Contender {
     author: String,
     place: Place,
     kept: bool,
+    /// Set if the caller is the program that embeds this node.
+    own: Option<TaskTrackerToken>,
 }
 
 /// The position in the queue.
@@ -48,16 +52,21 @@ impl Contender {
         name: &Key,
         lease: LeaseId,
         value: Option<v1::Value>,
-        author: String,
+        caller: &Caller,
         deadline: Instant,
     ) -> Result<Self, Status> {
+        let own = caller.is_embedded().then(|| context.own_waiters.register());
+        if own.is_some() && context.own_waiters.are_dismissed() {
+            return Err(dismissed());
+        }
         let mut contender = Self {
             context: Arc::clone(context),
             key: key(name, lease)?,
             name: name.clone(),
             lease,
             value,
-            author,
+            author: caller.author().to_string(),
+            own,
             place: Place {
                 created: 0,
                 modified: 0,
@@ -92,6 +101,15 @@ impl Contender {
 
     /// Waits until this contender holds the lock.
     pub(crate) async fn wait(&mut self, deadline: Option<Instant>) -> Result<(), Status> {
+        let (context, is_own) = (Arc::clone(&self.context), self.own.is_some());
+        tokio::select! {
+            biased;
+            () = context.own_waiters.until_dismissed(), if is_own => Err(dismissed()),
+            result = self.wait_for_turn(deadline) => result,
+        }
+    }
+
+    async fn wait_for_turn(&mut self, deadline: Option<Instant>) -> Result<(), Status> {
         loop {
             let is_not_behind = |state: &State| (self.standing(state) != Some(false)).then_some(());
             self.context.wait_for(deadline, is_not_behind).await?;
@@ -175,13 +193,22 @@ impl Drop for Contender {
         }
         let (context, key, place) = (self.context.clone(), self.key.clone(), self.place);
         let author = std::mem::take(&mut self.author);
+        let own = self.own.take();
         tokio::spawn(async move {
             let deadline = Instant::now() + CLEANUP_TIMEOUT;
             if let Err(status) = take_away(&context, &key, place, author, deadline).await {
                 tracing::debug!(%key, %status, "could not remove a contender; it stays until its lease expires");
             }
+            drop(own);
         });
     }
+}
+
+/// The program has no other node, so the code rules out another attempt.
+fn dismissed() -> Status {
+    let message = "this node is stopping, so its program no longer waits for locks";
+    let metadata = Reason::Stopped.status(message).metadata().clone();
+    Status::with_metadata(Code::FailedPrecondition, message, metadata)
 }
 
 /// Deletes the contender if this call wrote it last.
