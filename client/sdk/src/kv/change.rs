@@ -136,6 +136,11 @@ impl ChangesClient {
             if !is_secret && present.as_ref().map(|found| found.value()) == value.as_ref() {
                 continue;
             }
+            if value.is_some() && present.as_ref().is_some_and(|it| it.entry.lease.is_some()) {
+                return Err(ChangeError::Invalid(format!(
+                    "{key} has a lease, so it is no stored setting; change it in the program that has written it"
+                )));
+            }
             keys.push((
                 key,
                 present.map_or(0, |found| found.entry.modified.get()),

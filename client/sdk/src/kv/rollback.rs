@@ -82,7 +82,7 @@ pub struct Batches {
 
 impl Client {
     /// Restores every key of a range to its state at revision `to`, in one new revision. A key that has become a secret
-    /// stays one.
+    /// stays one. Keys with a lease stay as they are, and none returns.
     pub async fn rollback(
         &self,
         range: KeyRange,

@@ -3,6 +3,9 @@
 //! The plan is made from a snapshot of the state and proposed as a transaction that fails if the range has changed since;
 //! then it is made again. A plan that needs several transactions is first applied to the snapshot, so that no right, rule
 //! or limit stops it halfway.
+//!
+//! A leased key is not a stored setting. A plan leaves out the keys that [have a lease](is_leased), and treats those that
+//! had one as absent then.
 
 use std::{sync::Arc, time::Instant};
 
@@ -139,6 +142,12 @@ impl RangeWrite {
             .map(|(span, then)| write(&span, then, None))
             .collect())
     }
+}
+
+/// Whether a key has a lease now.
+pub fn is_leased(state: &State, key: &[u8]) -> bool {
+    let entry = state.get(key);
+    entry.is_some_and(|entry| entry.meta.lease.is_some())
 }
 
 /// Whether the newest value of a key is a secret, also if the key was deleted since.

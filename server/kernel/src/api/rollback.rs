@@ -2,7 +2,7 @@
 //!
 //! Secrets are encrypted again for their new version and never returned. They are compared only to resume batches, and only
 //! for callers who may reveal them, since others could test guesses.
-//! A key that has become a secret stays one. Records stay as they are, unless the range names them.
+//! A key that has become a secret stays one. Leased keys stay as they are, and so do records, unless the range names them.
 
 use std::{sync::Arc, time::Instant};
 
@@ -13,7 +13,7 @@ use tonic::Status;
 
 use super::{
     history,
-    range_write::{Plan, RangeWrite, as_secret, is_secret, plain_put},
+    range_write::{Plan, RangeWrite, as_secret, is_leased, is_secret, plain_put},
 };
 use crate::{
     access::{Caller, Permit},
@@ -55,14 +55,9 @@ pub async fn rollback(
         let compares_for = request.in_batches.then_some(&caller);
         let (changed, remarks) = undone(&node, compares_for, state, &range, to, skips_lost)?;
         let mut plan = Plan::new();
-        for Difference { key, before, after } in changed {
+        for Difference { key, before, .. } in changed {
             let put = before.map(|then| again(&node, state, &then, request.replace_secrets));
-            // The old lease may no longer exist, so the value returns without one.
-            let put = put.transpose()?.map(|put| v1::PutOperation {
-                keep_lease: after.is_some(),
-                ..put
-            });
-            plan.insert(key, put);
+            plan.insert(key, put.transpose()?);
         }
         Ok((plan, may_list.then_some(remarks)))
     };
@@ -92,12 +87,24 @@ pub(super) fn undone(
     let permit = compares_for.map(|caller| caller.permit(state));
     let known = state.known_differences(range, to);
     let known = known.map_err(|error| status::not_readable(state, &error))?;
+    if range.as_single().is_some() {
+        known
+            .differences
+            .iter()
+            .try_for_each(|it| check_no_lease(it, to))?;
+    }
     let is_included = |key: &Key| !history::is_record(store, state, range, key, [to, now]);
     let skips_lost = skips_lost && range.as_single().is_none();
     // The parts of a record belong together.
     let may_skip = |key: &Key| skips_lost && records::kind(state, key).is_none();
     let mut remarks = v1::RollbackRemarks::default();
-    for key in known.unknown.into_iter().filter(is_included) {
+    let may_be_stored = |key: &Key| range.as_single().is_some() || !is_leased_or_lock(state, key);
+    for key in known
+        .unknown
+        .into_iter()
+        .filter(may_be_stored)
+        .filter(is_included)
+    {
         if !may_skip(&key) {
             return Err(pruned(to));
         }
@@ -117,6 +124,7 @@ pub(super) fn undone(
     for difference in known
         .differences
         .into_iter()
+        .filter_map(of_stored_key)
         .filter(|it| is_included(&it.key))
     {
         let key = &difference.key;
@@ -148,6 +156,36 @@ pub(super) fn undone(
         changed.push(difference);
     }
     Ok((changed, remarks))
+}
+
+/// What a rollback undoes of a difference: nothing if the key has a lease, and a value that had one does not return.
+pub fn of_stored_key(mut difference: Difference) -> Option<Difference> {
+    difference.before.take_if(|then| then.meta.lease.is_some());
+    let is_undone = match &difference.after {
+        Some(now) => now.meta.lease.is_none(),
+        None => difference.before.is_some(),
+    };
+    is_undone.then_some(difference)
+}
+
+/// For the rollback of a single key, whose caller expects exactly its older value.
+fn check_no_lease(difference: &Difference, to: Revision) -> Result<(), Status> {
+    let mut versions = difference.before.iter().chain(&difference.after);
+    if versions.all(|version| version.meta.lease.is_none()) {
+        return Ok(());
+    }
+    Err(Reason::NotPossible.status(format!(
+        "{} has a lease, or had one at revision {to}, so it cannot be rolled back; nothing was changed; change it in the \
+         program that writes it",
+        difference.key
+    )))
+}
+
+/// Whether a rollback leaves a key out, whatever its pruned versions were.
+fn is_leased_or_lock(state: &State, key: &Key) -> bool {
+    let versions = state.history(key.as_bytes());
+    let mut leases = versions.iter().filter_map(|version| version.lease);
+    is_leased(state, key.as_bytes()) || leases.any(|lease| lease.is_lock_key(key.as_bytes()))
 }
 
 /// Whether an older secret has the present plaintext and type, as after an earlier rollback.

@@ -19,6 +19,7 @@ use holdfast_kernel::{
         },
         review::{Review, broken},
     },
+    api::range_write::is_leased,
     context::findings::{Finding, Visibility, invalid_record, quoted},
 };
 use holdfast_model::{
@@ -168,7 +169,7 @@ fn check_leftover(review: &Review<'_>, owned: &BTreeSet<String>, key: &Key) -> R
     Ok(())
 }
 
-/// Why the new values must not be used any longer: a key has changed, or their author may not change it.
+/// Why the new values must not be used any longer: a key has changed or has a lease, or their author may not change it.
 fn obstacle(state: &State, rollout: &Rollout) -> Option<String> {
     let mut proposal = None;
     let mut keys = rollout.keys.iter().zip(rollout.staged_keys());
@@ -180,6 +181,11 @@ fn obstacle(state: &State, rollout: &Rollout) -> Option<String> {
         let present = state.get(key.as_bytes());
         if present.map_or(0, |entry| entry.meta.revision.get()) != *before {
             return Some(format!("{shown} was changed by someone else meanwhile"));
+        }
+        if is_leased(state, key.as_bytes()) {
+            return Some(format!(
+                "{shown} has a lease, so it is no stored setting; leave it out"
+            ));
         }
         let Some(staged) = state.get(staged.as_bytes()) else {
             return Some(format!("the new value of {shown} was deleted"));

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use holdfast_core::{AtRevision, State};
+use holdfast_kernel::api::rollback::of_stored_key;
 use holdfast_model::rollout::PREFIX_ITEM;
 use holdfast_proto::{KeyRange, Revision, ValueKind, v1};
 
@@ -88,6 +89,7 @@ impl Changes {
         let differences = state
             .diff(&KeyRange::prefix(prefix.clone()), from, to)
             .ok()?;
+        let differences: Vec<_> = differences.into_iter().filter_map(of_stored_key).collect();
         let versions = differences
             .iter()
             .flat_map(|it| state.history(it.key.as_bytes()));

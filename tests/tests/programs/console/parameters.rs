@@ -1,5 +1,7 @@
 //! Editing, history, layers and import.
 
+use std::time::Duration;
+
 use holdfast_client::{Key, PutOptions, Value};
 use serde_json::json;
 
@@ -7,6 +9,26 @@ use super::{
     HTML, Subject,
     browser::{Browser, ENTER, TAB},
 };
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: needs Chromium"]
+async fn a_leased_version_is_not_rolled_back() {
+    let subject = Subject::start(1).await;
+    let (browser, client) = (&subject.browser, &subject.client);
+    let lease = client.grant_lease(Duration::from_secs(600)).await.unwrap();
+    let options = PutOptions {
+        lease: Some(lease.id()),
+        ..PutOptions::default()
+    };
+    let written = client.put_with("shop/address", "a:1", options).await;
+    let to = written.unwrap().revision;
+    lease.revoke().await.unwrap();
+    browser.open("parameters-key?key=shop/address");
+    browser.expect("#history", "a:1");
+    assert!(!browser.contains("Roll back"));
+    browser.open(&format!("parameters-rollback?key=shop/address&to={to}"));
+    browser.expect("main", "cannot be rolled back");
+}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "nightly: needs Chromium"]

@@ -85,6 +85,7 @@ impl Edit {
         }
         let options = PutOptions {
             expected: Some(Expected::At(found.entry.modified)),
+            keep_lease: found.entry.lease.is_some(),
             note: self.note.clone(),
             ..PutOptions::default()
         };

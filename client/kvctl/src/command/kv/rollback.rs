@@ -97,10 +97,10 @@ impl Rollback {
                 }
             }
         }
-        let diff = client.diff(range.clone(), to, None).await;
-        let newer = diff
+        let preview = client.preview_rollback(range.clone(), to).await;
+        let newer = preview
             .iter()
-            .flat_map(|it| &it.differences)
+            .flat_map(|(diff, _)| &diff.differences)
             .filter(|it| it.before.is_none());
         let newer = newer.count() as u64;
         if newer > u64::from(super::delete::MAX_UNASKED) && session.prompt().is_some() {

@@ -14,7 +14,7 @@ use holdfast_kernel::{
     admission::{records, review::rehearse_all},
     api::{
         convert,
-        range_write::{Plan, RangeWrite, as_secret, is_secret, plain_put},
+        range_write::{Plan, RangeWrite, as_secret, is_leased, is_secret, plain_put},
     },
     audit::{Entry as AuditEntry, action},
     context::{NodeContext, deadline},
@@ -226,7 +226,8 @@ impl Planner {
             let is_left_out = |state| records::is_left_out(state, &self.range, key);
             let is_settled = settled.iter().any(|range| range.contains(key.as_bytes()));
             let is_spared = is_settled || is_left_out(&self.backup) || is_left_out(state);
-            entry.meta.lease.is_none() && !is_spared
+            let has_lease = entry.meta.lease.is_some() || is_leased(state, key.as_bytes());
+            !has_lease && !is_spared
         };
         for (key, entry) in self.backup.range(&self.range).filter(is_included) {
             if let Some(put) = self.put(state, key, entry)? {
@@ -237,7 +238,9 @@ impl Planner {
             }
         }
         let added = state.range(&self.range).filter(is_included);
-        let added = added.filter(|(key, _)| self.sync && self.backup.get(key.as_bytes()).is_none());
+        let was_stored =
+            |key: &[u8]| self.backup.get(key).is_some() && !is_leased(&self.backup, key);
+        let added = added.filter(|(key, _)| self.sync && !was_stored(key.as_bytes()));
         let added = added.filter(|(key, _)| !records::is_deposited(state, &self.range, key));
         draft.plan.extend(added.map(|(key, _)| (key.clone(), None)));
         Ok(draft)

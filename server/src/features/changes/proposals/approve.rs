@@ -9,6 +9,7 @@ use holdfast_core::{ReplyBody, State};
 use holdfast_kernel::{
     access::Caller,
     admission::{Actor, Write, records, review::with_remark},
+    api::range_write::is_leased,
     audit::{Entry, action},
     cluster_version,
     context::NodeContext,
@@ -154,6 +155,13 @@ async fn check_and_apply(
     // Recorded before it is applied, so first look for what would refuse it.
     if changed_key(&state, &change).is_some() {
         return Err(conflict(&state, &key, &change));
+    }
+    let mut written = change.keys.iter().filter(|it| it.value.is_some());
+    if let Some(leased) = written.find(|it| is_leased(&state, it.key.as_bytes())) {
+        return Err(Reason::NotPossible.status(format!(
+            "{} has a lease, so it is no stored setting; reject the proposal and make one without this key",
+            leased.key
+        )));
     }
     context.rehearse(&write).await?;
     context

@@ -68,11 +68,15 @@ pub(in crate::console::pages) async fn roll_back(console: &Console, request: &Re
             "revision {to} deleted {key}; select a version with a value"
         )));
     }
+    let now = current(console, &key).await?;
+    if now.iter().chain([&old]).any(|entry| entry.lease.is_some()) {
+        return Err(CommandError::usage(format!(
+            "{key} has a lease, or had one at revision {to}, so it cannot be rolled back; change it in the program that writes it"
+        )));
+    }
     let mut draft = Draft {
         note: format!("rolled back to revision {to}"),
-        revision: current(console, &key)
-            .await?
-            .map_or(0, |entry| entry.modified.get()),
+        revision: now.map_or(0, |entry| entry.modified.get()),
         ..Draft::of(Some(&old))
     };
     difference(console, &key, &mut draft).await

@@ -44,7 +44,7 @@ pub(super) fn section(
                 td {
                     @if Some(entry.modified) == current {
                         (Tone::Good.badge("current"))
-                    } @else if may_edit && !version.deleted && !entry.is_secret() {
+                    } @else if may_edit && !version.deleted && !entry.is_secret() && entry.lease.is_none() {
                         a href=(Link::key("parameters-rollback", key).with("to", &revision)) { "Roll back" }
                     }
                 }
