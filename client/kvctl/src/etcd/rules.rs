@@ -65,8 +65,11 @@ impl Rules {
         if entry.is_secret() {
             return Err("it is a secret in Holdfast".to_owned());
         }
+        if entry.lease.is_some() {
+            return Err("it has a lease in Holdfast".to_owned());
+        }
         let value = entry.value.as_ref().map(Value::to_canonical);
-        let is_equal = entry.lease.is_none() && value.as_ref() == Some(&pair.value);
+        let is_equal = value.as_ref() == Some(&pair.value);
         match (self.is_imported(entry), is_equal) {
             // Also with an equal value, so that later changes in etcd apply to the key.
             (false, _) if self.overwrite => Ok(Decision::Overwrite(write())),
@@ -80,7 +83,7 @@ impl Rules {
     }
 
     fn is_imported(&self, entry: &Entry) -> bool {
-        !entry.is_secret() && entry.note.starts_with(&self.marker)
+        !entry.is_secret() && entry.lease.is_none() && entry.note.starts_with(&self.marker)
     }
 }
 

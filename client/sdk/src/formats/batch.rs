@@ -6,8 +6,8 @@ use prost::Message as _;
 
 use super::Change;
 use crate::{
-    Client, Key, Operation, Reason, Secret, Transacted, Transaction, WriteError,
-    kv::rollback::BATCHES_TIMEOUT, limits, transport::attempt::Attempt,
+    Client, Condition, Key, KeyRange, Operation, Reason, Relation, Secret, Target, Transacted,
+    Transaction, WriteError, kv::rollback::BATCHES_TIMEOUT, limits, transport::attempt::Attempt,
 };
 
 /// The changes of one revision.
@@ -34,7 +34,7 @@ impl<'a> Batch<'a> {
             let size = secret.expose().len();
             (
                 key,
-                key.as_bytes().len() + size + size / 16 + SEAL_BYTES,
+                2 * key.as_bytes().len() + size + size / 16 + SEAL_BYTES,
                 Item::Secret(pair),
             )
         });
@@ -130,9 +130,14 @@ impl<'a> Batch<'a> {
     }
 
     fn without_secrets(&self) -> Transaction {
+        // A put would detach a key that has got a lease since planning.
+        let unleased = self.secrets.iter().map(|(key, _)| {
+            Condition::new(KeyRange::single(key), Relation::Equal, Target::Lease(0))
+        });
+        let transaction = unleased.fold(Transaction::new(), Transaction::when);
         self.changes
             .iter()
-            .fold(Transaction::new(), |transaction, change| {
+            .fold(transaction, |transaction, change| {
                 transaction
                     .when(change.condition())
                     .then(change.operation())

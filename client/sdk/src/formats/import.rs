@@ -55,7 +55,7 @@ pub enum ImportError {
     },
 }
 
-/// Plans the import of `document` under `prefix`, based on the cluster's current state.
+/// Plans the import of `document` under `prefix`, based on the cluster's current state. Keys with a lease stay as they are.
 pub async fn plan(
     client: &Client,
     prefix: &str,
@@ -79,8 +79,12 @@ pub async fn compare(
     let mut revision = None;
     while let Some(page) = pages.next().await? {
         revision = Revision::new(page.revision);
-        for current in page.entries.into_iter().filter_map(current) {
-            comparison.add(current)?;
+        for entry in page.entries {
+            match (entry.lease, current(entry)) {
+                (None, Some(current)) => comparison.add(current)?,
+                (Some(_), Some(current)) => comparison.add_leased(current),
+                (_, None) => {}
+            }
         }
     }
     let mut plan = comparison.finish();

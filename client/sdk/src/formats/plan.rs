@@ -18,6 +18,15 @@ pub struct ImportPlan {
     unchanged: usize,
     overlaps: Vec<Overlap>,
     kept: usize,
+    leased: Leased,
+}
+
+/// The keys with a lease, which no import writes or deletes.
+#[derive(Clone, Debug, Default)]
+struct Leased {
+    all: BTreeSet<Key>,
+    /// Those for which the import has another value.
+    differing: Vec<Key>,
 }
 
 /// A key with a value that is also the parent of another key. JSON, YAML and TOML cannot represent both.
@@ -61,7 +70,7 @@ pub fn import_prefix(prefix: &str) -> String {
 }
 
 impl ImportPlan {
-    /// Compares `document` under `prefix` with the current state.
+    /// Compares `document` under `prefix` with the current state, which must not contain keys with a lease.
     pub fn new(
         document: &Document,
         prefix: &str,
@@ -82,7 +91,8 @@ impl ImportPlan {
         self.kept += before - self.changes.len();
     }
 
-    /// Also writes these secrets, in the same transactions. They replace what the plan has for their keys.
+    /// Also writes these secrets, in the same transactions. They replace what the plan has for their keys. Keys with a
+    /// lease stay as they are.
     ///
     /// ```
     /// use holdfast_client::{Key, Secret, formats::{self, Format, ImportPlan}};
@@ -95,6 +105,12 @@ impl ImportPlan {
     pub fn set_secrets(&mut self, secrets: Vec<(Key, Secret)>) {
         let keys: BTreeSet<&Key> = secrets.iter().map(|(key, _)| key).collect();
         self.changes.retain(|change| !keys.contains(&change.key));
+        let (leased, secrets): (Vec<_>, _) = secrets
+            .into_iter()
+            .partition(|(key, _)| self.leased.all.contains(key));
+        self.leased
+            .differing
+            .extend(leased.into_iter().map(|(key, _)| key));
         self.secrets = secrets;
     }
 
@@ -122,6 +138,11 @@ impl ImportPlan {
     /// The number of other keys under the prefix, which stay as they are.
     pub fn kept(&self) -> usize {
         self.kept
+    }
+
+    /// The keys that stay as they are because they have a lease, although the import has another value for them.
+    pub fn leased(&self) -> &[Key] {
+        &self.leased.differing
     }
 
     /// Where a key of the file lies below another one with a value, or above one.
@@ -192,6 +213,7 @@ pub(super) struct Comparison {
     empty_tables: BTreeSet<Key>,
     changes: Vec<Change>,
     unchanged: usize,
+    leased: Leased,
 }
 
 impl Comparison {
@@ -228,6 +250,7 @@ impl Comparison {
             deletes_rest,
             changes: Vec::new(),
             unchanged: 0,
+            leased: Leased::default(),
         })
     }
 
@@ -266,6 +289,16 @@ impl Comparison {
             after,
         });
         Ok(())
+    }
+
+    /// Takes a key of the current state out of the import, because it has a lease.
+    pub(super) fn add_leased(&mut self, current: Current) {
+        match self.wanted.remove(&current.key) {
+            Some(after) if is_same_value(&after, &current.value) => self.unchanged += 1,
+            Some(_) => self.leased.differing.push(current.key.clone()),
+            None => {}
+        }
+        self.leased.all.insert(current.key);
     }
 
     /// The field that a key marks as empty, if the document has it so too. The mark stays, because released services ignore it.
@@ -316,6 +349,7 @@ impl Comparison {
             origin: None,
             unchanged: self.unchanged,
             overlaps,
+            leased: self.leased,
             kept: self
                 .keys
                 .values()

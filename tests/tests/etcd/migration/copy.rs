@@ -1,6 +1,6 @@
 //! The first copy.
 
-use etcd_client::DeleteOptions;
+use etcd_client::{DeleteOptions, PutOptions};
 use holdfast_client::limits::{KEY_BYTES, VALUE_BYTES};
 use holdfast_tests::recovery;
 use rustix::process::Signal;
@@ -108,6 +108,18 @@ async fn all_problems_are_named_before_anything_is_written() {
     assert!(copied.success().contains("6 excluded, 1 only in Holdfast"));
     assert_eq!(stores.value("taken").await.unwrap(), "hunter2");
     assert_eq!(stores.value("unrelated").await.unwrap(), "mine");
+}
+
+#[tokio::test]
+async fn a_key_with_a_lease_in_holdfast_is_not_overwritten() {
+    let mut stores = Stores::start().await;
+    stores.put("address", "theirs").await;
+    let lease = stores.target.lease_grant(600, None).await.unwrap().id();
+    let options = Some(PutOptions::new().with_lease(lease));
+    stores.target.put("address", "mine", options).await.unwrap();
+    let refused = stores.copy(&["--overwrite"]).await;
+    refused.fails(1, &["address: it has a lease"]);
+    assert_eq!(stores.value("address").await.unwrap(), "mine");
 }
 
 #[tokio::test]

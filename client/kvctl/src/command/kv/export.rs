@@ -78,6 +78,8 @@ struct Fields {
     values: BTreeMap<String, (usize, Layer, Value)>,
     /// The keys of other nodes and roles.
     other_overrides: Vec<String>,
+    /// The plain keys with a lease.
+    leased: Vec<String>,
     origins: Origins,
 }
 
@@ -137,6 +139,13 @@ impl Export {
         }
         source::warn_about(output, &written.warnings);
         self.warn_about_left_out(output, all - entries.len(), &fields.other_overrides);
+        if !fields.leased.is_empty() {
+            output.warn(format_args!(
+                "these keys have a lease, which the file cannot contain: {}; remove them from the file, or an import makes \
+                 them permanent once their lease has ended",
+                fields.leased.join(", ")
+            ));
+        }
         let mut origin = file.dialect.map(|dialect| format!(" for {dialect}"));
         match (file.format == Format::Reg.into(), &file.registry_root) {
             (true, Some(root)) => origin = Some(format!(" below {root}")),
@@ -211,6 +220,9 @@ impl Export {
 
 impl Fields {
     fn add(&mut self, entry: Entry, prefix: &str, selector: &Selector) -> Result<(), CommandError> {
+        if entry.is_lock_key() {
+            return Ok(());
+        }
         self.origins.add(prefix, &entry);
         let is_secret = entry.is_secret();
         let key = String::from_utf8_lossy(entry.key.as_bytes());
@@ -223,7 +235,11 @@ impl Fields {
         let name = key.strip_prefix(prefix).unwrap_or(&key);
         // The writer says what is wrong with a name.
         let (field, layer) = split_name(name).unwrap_or((name, Layer::Cluster));
-        match selector.rank(&layer, false) {
+        let rank = selector.rank(&layer, false);
+        if rank.is_some() && entry.lease.is_some() && !is_secret {
+            self.leased.push(name.to_owned());
+        }
+        match rank {
             None if describes_import(key.as_bytes()) => {}
             None => self.other_overrides.push(name.to_owned()),
             Some(rank)

@@ -64,7 +64,7 @@ pub(crate) struct Import {
     #[arg(long, value_name = "KEY")]
     root: Option<String>,
 
-    /// Also delete the keys with the prefix that are not in the file, except secrets and the overrides of other keys
+    /// Also delete the keys with the prefix that are not in the file, except secrets, leased keys and the overrides of other keys
     #[arg(long)]
     sync: bool,
 
@@ -142,8 +142,7 @@ impl Import {
         let mut plan = formats::compare(&client, &prefix, content.document, self.sync).await?;
         plan.keep(&kept);
         plan.set_origin(origin.filter(|_| !is_empty));
-        let secret_keys = secrets.keys.clone();
-        plan.set_secrets(secrets.into_pairs());
+        let secret_keys = secrets.add_to(&mut plan);
         // A file that a failed command has left empty must not empty a configuration.
         if is_empty && !plan.changes().is_empty() {
             return Err(CommandError::failed(format!(
@@ -297,6 +296,13 @@ pub(crate) async fn warn(
         ));
     }
     warn_about_overlaps(output, plan.overlaps());
+    if !plan.leased().is_empty() {
+        let keys: Vec<_> = plan.leased().iter().map(Key::to_string).collect();
+        output.warn(format_args!(
+            "these keys have a lease, so they stay as they are: {}; change them in the program that has written them",
+            keys.join(", ")
+        ));
+    }
     let values = plan
         .changes()
         .iter()

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use globset::{GlobBuilder, GlobSet, GlobSetBuilder};
 use holdfast_client::{
     Client, Key, Secret, Value,
-    formats::{Document, import_prefix, plain_text},
+    formats::{Document, ImportPlan, import_prefix, plain_text},
     secret::{self, SecretType},
 };
 
@@ -180,6 +180,14 @@ impl Secrets {
                 ));
             }
         }
+    }
+
+    /// Returns the keys that the plan then encrypts.
+    pub(crate) fn add_to(self, plan: &mut ImportPlan) -> Vec<Key> {
+        let mut keys = self.keys.clone();
+        plan.set_secrets(self.into_pairs());
+        keys.retain(|key| !plan.leased().contains(key));
+        keys
     }
 
     /// The secrets with their keys and types.

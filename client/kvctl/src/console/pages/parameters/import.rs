@@ -73,8 +73,7 @@ pub(in crate::console::pages) async fn dry_run(console: &Console, request: &Requ
     let mut plan = formats::compare(client, &prefix, document, false).await?;
     plan.keep(&kept);
     plan.set_origin(origin::change(client, &prefix, &content).await?);
-    let secrets = taken.keys.clone();
-    plan.set_secrets(taken.into_pairs());
+    let secrets = taken.add_to(&mut plan);
     import::warn(&output, client, &prefix, &plan, &secrets).await;
     import::warn_about_refused(&output, client, &plan, &secrets).await;
     let note = origin::note(request.text("name"), &prefix, &content);
