@@ -1,10 +1,13 @@
 //! `delete`: deletes a key or all keys with a prefix.
 
-use std::time::Duration;
+mod listing;
 
-use holdfast_client::{Capability, Client, DeleteOptions, Key, KeyRange, RangeOptions, Revision};
+use holdfast_client::{
+    Capability, Client, DeleteOptions, Deleted, Key, KeyRange, ReadError, Revision,
+};
 use serde_json::json;
 
+use self::listing::Listing;
 use crate::{
     convert::{
         arguments::{ArgExt as _, expected, parse_key},
@@ -13,6 +16,7 @@ use crate::{
         view::KeyView,
     },
     error::CommandError,
+    output::Output,
     prompt, schemas,
     selection::{Selection, count_in, for_dry_run},
     session::Session,
@@ -27,7 +31,8 @@ pub(crate) struct Delete {
     #[arg(value_parser = parse_key)]
     key: Option<Key>,
 
-    /// Delete all keys below this prefix, or with PREFIX* all that begin with it, in one revision for up to 100,000 keys
+    /// Delete all keys below this prefix, or with PREFIX* all that begin with it, in one revision for up to 80,000 keys.
+    /// The keys of a lock stay, unless the prefix is its name
     #[arg(long, value_parser = parse_prefix)]
     prefix: Option<Prefix>,
 
@@ -63,7 +68,7 @@ impl Delete {
         };
         let options = DeleteOptions {
             expected: self.if_revision.map(expected),
-            note: self.note,
+            note: self.note.clone(),
             ..DeleteOptions::default()
         };
         let client = session.connect_to_write(self.force).await?;
@@ -74,18 +79,13 @@ impl Delete {
         if self.dry_run {
             return show_keys(session, &for_dry_run(&client).await, range).await;
         }
-        let keys = match self.prefix {
-            Some(_) => count_keys(&client, &range).await,
-            None => 0,
+        let deleted = match &self.prefix {
+            Some(prefix) => {
+                self.delete_prefix(session, &client, prefix, options)
+                    .await?
+            }
+            None => client.delete_range(range, options).await?,
         };
-        if let (Some(prefix), true) = (
-            &self.prefix,
-            keys > MAX_UNASKED && session.prompt().is_some(),
-        ) {
-            prompt::confirm_unless(self.yes, &format!("Delete {keys} keys below {prefix}?"))?;
-        }
-        let client = client.with_timeout(client.timeout() + TIME_PER_KEY * keys);
-        let deleted = client.delete_range(range, options).await?;
         if let (Some(key), 0) = (&self.key, deleted.deleted) {
             let folder = Prefix::of_key(key);
             if has_keys(&client, &folder).await {
@@ -111,6 +111,42 @@ impl Delete {
         });
         Ok(())
     }
+
+    async fn delete_prefix(
+        &self,
+        session: &Session,
+        client: &Client,
+        prefix: &Prefix,
+        options: DeleteOptions,
+    ) -> Result<Deleted, CommandError> {
+        let lister = for_dry_run(client).await;
+        let mut listing = match Listing::read(&lister, prefix.range()).await {
+            Err(ReadError::Denied { .. }) => {
+                let deleted = client.delete_range(prefix.range(), options).await?;
+                session.output.warn(format_args!(
+                    "you may not list {prefix}, so the keys of locks were not left out"
+                ));
+                return Ok(deleted);
+            }
+            listing => listing?,
+        };
+        let keys = listing.keys().count();
+        if keys > MAX_UNASKED as usize && session.prompt().is_some() {
+            prompt::confirm_unless(self.yes, &format!("Delete {keys} keys below {prefix}?"))?;
+        }
+        let deleted = listing.delete(&lister, &options.note).await?;
+        warn_about_locks(&session.output, &listing.locks);
+        Ok(deleted)
+    }
+}
+
+fn warn_about_locks(output: &Output, keys: &[Key]) {
+    if let Some(first) = keys.first() {
+        output.warn(format_args!(
+            "{} of locks or elections left out, such as {first}; to take a lock from its holder, give its name as the prefix",
+            count(keys.len() as u64, "key")
+        ));
+    }
 }
 
 /// Asks first, because the audit log records each denied attempt.
@@ -119,13 +155,10 @@ async fn has_keys(client: &Client, folder: &Prefix) -> bool {
         .access()
         .can("", Capability::List, Some(folder.range()))
         .await;
-    may_list.is_ok_and(|it| it.allowed) && count_keys(client, &folder.range()).await > 0
-}
-
-/// 0 if they cannot be counted, as without the right to read them.
-async fn count_keys(client: &Client, range: &KeyRange) -> u32 {
-    let count = count_in(client, range.clone()).await;
-    count.map_or(0, |count| count.try_into().unwrap_or(u32::MAX))
+    may_list.is_ok_and(|it| it.allowed)
+        && count_in(client, folder.range())
+            .await
+            .is_ok_and(|keys| keys > 0)
 }
 
 /// Lists what the deletion would remove.
@@ -134,22 +167,19 @@ async fn show_keys(
     client: &Client,
     range: KeyRange,
 ) -> Result<(), CommandError> {
-    let options = RangeOptions {
-        keys_only: true,
-        ..RangeOptions::default()
-    };
-    let page = client.range_all(range, options).await?;
-    let keys = || page.entries.iter().map(|entry| &entry.key);
+    let listing = Listing::read(client, range).await?;
+    warn_about_locks(&session.output, &listing.locks);
+    let keys = || listing.keys();
     schemas::warn_about_refused(&session.output, client, keys().map(|key| (key, None))).await;
     if session.is_json() {
         return session.output.json(&json!({
             "dry_run": true,
-            "deleted": page.entries.len(),
+            "deleted": keys().count(),
             "keys": keys().map(KeyView::new).collect::<Vec<_>>(),
         }));
     }
     keys().try_for_each(|key| session.output.line(key))?;
-    let number = count(page.entries.len() as u64, "key");
+    let number = count(keys().count() as u64, "key");
     session.output.info(format_args!(
         "dry run, nothing was deleted: {number} would be"
     ));
@@ -166,6 +196,4 @@ fn parse_prefix(text: &str) -> Result<Prefix, String> {
     }
 }
 
-/// Added to the timeout, because a node deletes many keys in steps.
-const TIME_PER_KEY: Duration = Duration::from_micros(200);
 pub(super) const MAX_UNASKED: u32 = 10;
