@@ -166,7 +166,7 @@ impl Call<'_> {
     /// `version` 0 is the newest.
     async fn read(&self, version: u64) -> Result<Reply, Failure> {
         if version == 0 {
-            return self.read_at(0, 0).await;
+            return self.read_at(0, 0, false).await;
         }
         let history = self.history().await?;
         let revision = history
@@ -174,16 +174,17 @@ impl Call<'_> {
             .ok_or_else(Failure::not_found)?;
         let current = history.current;
         // The current version needs no history, which mirrors lack and a compaction ends.
-        let at = if revision == current.changed {
-            current.revision
+        if revision == current.changed {
+            self.read_at(current.revision, revision, false).await
         } else {
-            revision
-        };
-        self.read_at(at, revision).await
+            self.read_at(revision, revision, true).await
+        }
     }
 
     /// The fields at a revision, if `changed` is their last change or 0.
-    async fn read_at(&self, revision: u64, changed: u64) -> Result<Reply, Failure> {
+    ///
+    /// An older version has no leased fields, because `vault kv rollback` would write them without their lease.
+    async fn read_at(&self, revision: u64, changed: u64, is_older: bool) -> Result<Reply, Failure> {
         let reveals = self.token.grants.reveals(&self.range);
         let query = Query {
             revision,
@@ -203,16 +204,19 @@ impl Call<'_> {
         if revision == 0 && folder.deleted().is_some() {
             return self.read_deleted().await;
         }
-        if folder.visible().next().is_none() || ![0, folder.changed].contains(&changed) {
+        let shown = || {
+            folder
+                .visible()
+                .filter(|(_, entry)| !is_older || entry.lease == 0)
+        };
+        if shown().next().is_none() || ![0, folder.changed].contains(&changed) {
             return Err(Failure::not_found());
         }
         // A client that writes back what it has read would delete the secrets that it did not get.
-        let has_secrets = folder
-            .visible()
-            .any(|(_, entry)| folder::plain(entry).is_none());
+        let has_secrets = shown().any(|(_, entry)| folder::plain(entry).is_none());
         self.require(!has_secrets || reveals, " and reveal = true")?;
         let mut fields = Vec::new();
-        for (part, entry) in folder.visible() {
+        for (part, entry) in shown() {
             fields.push(async move {
                 let value = match folder.plaintexts.get(&entry.key) {
                     Some(plaintext) => folder::secret_json(part, entry, plaintext),

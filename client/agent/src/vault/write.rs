@@ -1,4 +1,6 @@
 //! Writes, patches and deletions of a path, each as one transaction.
+//!
+//! A leased key is not a stored setting: it is never written or restored, and deleted only by a patch that names it.
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use holdfast_client::{
@@ -167,7 +169,7 @@ impl Plan {
                 None => matches!(change, Change::Delete) || (!is_merge && field.chosen().is_some()),
             };
             if is_removed {
-                for entry in &field.entries {
+                for entry in field.entries.iter().filter(|it| is_merge || it.lease == 0) {
                     plan.steps.push(Step::delete(&key_of(entry)?));
                 }
             }
@@ -198,7 +200,7 @@ impl Plan {
     async fn restore(call: &Call<'_>, earlier: &Folder) -> Result<Self, Failure> {
         let (mut plan, gateway) = (Self::default(), &call.api.gateway);
         for (part, field) in &earlier.fields {
-            for entry in &field.entries {
+            for entry in field.entries.iter().filter(|it| it.lease == 0) {
                 if let Some(value) = folder::plain(entry) {
                     plan.steps.push(Step::put(&key_of(entry)?, value));
                     continue;
@@ -239,11 +241,18 @@ impl Plan {
         let present = field.and_then(Field::chosen);
         match (present, present.and_then(folder::plain)) {
             (_, Some(value)) if folder::plain_json(&value) == json => return Ok(()),
-            // A client that writes back what it has read must not make this node's value that of all.
-            (Some(entry), plain) if field.is_some_and(|field| field.is_overridden) => {
+            // A client that writes back what it has read must not make this node's value that of all, or end a lease.
+            (Some(entry), plain)
+                if entry.lease != 0 || field.is_some_and(|field| field.is_overridden) =>
+            {
                 let may_compare = plain.is_none() && call.token.grants.reveals(&call.range);
                 return if may_compare && call.value(part, entry, false).await? == json {
                     Ok(())
+                } else if entry.lease != 0 {
+                    Err(Failure::invalid(format!(
+                        "{} has a lease; change it in the program that has written it",
+                        key_of(entry)?
+                    )))
                 } else {
                     Err(Failure::invalid(format!(
                         "{} overrides {key} on this node; change it with kvctl",

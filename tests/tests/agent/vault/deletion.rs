@@ -1,5 +1,8 @@
 //! Deleted, undeleted and destroyed versions of a path.
 
+use std::time::Duration;
+
+use holdfast_client::PutOptions;
 use holdfast_tests::harness::wait;
 use serde_json::{Value as Json, json};
 
@@ -63,6 +66,45 @@ async fn a_deleted_path_has_metadata_and_returns_with_its_types_and_overrides() 
         .ok(&format!("rollback --prefix billing/db/ --to {version}"))
         .await;
     assert_eq!(caller.fields("billing/db").await, data);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leased_field_is_neither_deleted_nor_brought_back() {
+    let (cluster, _) = prepared(1).await;
+    let served = Served::on(&cluster, "n1").await;
+    let (caller, client) = (served.caller("billing"), cluster.client().await.unwrap());
+    let key = "billing/db/address";
+    let lease = client.grant_lease(Duration::from_secs(600)).await.unwrap();
+    let options = PutOptions {
+        lease: Some(lease.id()),
+        ..PutOptions::default()
+    };
+    let version = client.put_with(key, "a:1", options).await.unwrap().revision;
+    let address = async || client.get(key).await.unwrap().map(|found| found.entry);
+    let published = address().await;
+
+    let put = "PUT secret/data/billing/db";
+    let moved = json!({ "data": { "address": "b:1" } });
+    caller.fails(put, moved, 400, "has a lease").await;
+    for (line, body) in [
+        (put, json!({ "data": { "address": "a:1", "pool": 1 } })),
+        (put, json!({ "data": { "pool": 2 } })),
+        ("DELETE secret/data/billing/db", Json::Null),
+    ] {
+        caller.ok(line, body).await;
+        assert_eq!(address().await, published, "{line}");
+    }
+    // `vault kv rollback` writes what it reads here.
+    let older = caller
+        .fields(&format!("billing/db?version={version}"))
+        .await;
+    assert!(older.get("pool").is_some() && older.get("address").is_none());
+
+    lease.revoke().await.unwrap();
+    let latest = caller.ok(METADATA, Json::Null).await["current_version"].take();
+    let versions = json!({ "versions": [latest] });
+    caller.ok("POST secret/undelete/billing/db", versions).await;
+    assert_eq!(address().await, None);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
