@@ -16,6 +16,7 @@ mod kvctl_newcomer;
 mod kvctl_roles;
 mod kvctl_safety;
 mod kvctl_secrets;
+mod leased_keys;
 mod listed;
 mod lock;
 mod messages;
