@@ -122,14 +122,24 @@ fn replacement(
     names: &Json,
 ) -> Result<Transaction, String> {
     let mut transaction = Transaction::new().when(no_new_keys(prefix, existing.revision));
+    let mut puts = fields.clone();
     for entry in &existing.entries {
+        if entry.lease.is_some() {
+            let value = puts.remove(&entry.key);
+            if value.is_some() && value != entry.value {
+                return Err(format!(
+                    "{} has a lease, so it is no stored setting; change it in the program that writes it",
+                    entry.key
+                ));
+            }
+            continue;
+        }
         let name = String::from_utf8_lossy(&entry.key.as_bytes()[prefix.len()..]);
         let is_override = name.contains('@') && !marks_empty(name.as_bytes());
         if entry.is_secret() && !is_override {
             check_no_value_above(&format!("{prefix}{name}"), fields)?;
         }
-        let is_kept = entry.is_secret() || is_override || entry.lease.is_some();
-        if is_kept || fields.contains_key(&entry.key) {
+        if entry.is_secret() || is_override || fields.contains_key(&entry.key) {
             continue;
         }
         let top = name::decode_or_keep(name.split('/').next().unwrap_or_default());
@@ -144,8 +154,8 @@ fn replacement(
             .when(Condition::modified_at(&entry.key, entry.modified))
             .then(Operation::delete(&entry.key));
     }
-    for (key, value) in fields {
-        transaction = transaction.then(Operation::put(key, value.clone()));
+    for (key, value) in puts {
+        transaction = transaction.then(Operation::put(&key, value));
     }
     Ok(transaction)
 }

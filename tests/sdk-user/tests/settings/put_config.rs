@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_client::{KeyRange, RangeOptions, WriteError};
+use holdfast_client::{KeyRange, PutOptions, RangeOptions, WriteError};
 use serde_json::{Value as Json, json};
 
 use crate::{Cluster, TIMEOUT};
@@ -78,4 +78,26 @@ async fn a_map_loses_its_last_entry_also_below_an_address() {
         .await
         .unwrap();
     assert_eq!(keys().await, [format!("{prefix}mail")]);
+}
+
+#[tokio::test]
+async fn leased_keys_stay_with_their_leases() {
+    let cluster = Cluster::start().await;
+    let client = &cluster.client;
+    let guard = client.lock("app/job", Default::default()).await.unwrap();
+    let leased = PutOptions {
+        lease: Some(guard.lease().id()),
+        ..PutOptions::default()
+    };
+    client.put_with("app/host", "here", leased).await.unwrap();
+    let refused = client.put_config("app/", &json!({"host": "there"})).await;
+    assert!(
+        matches!(refused, Err(WriteError::Invalid { .. })),
+        "{refused:?}"
+    );
+    for settings in [json!({"host": "here", "port": 1}), json!({"port": 2})] {
+        client.put_config("app/", &settings).await.unwrap();
+        let lease = client.lease_info(guard.lease().id()).await.unwrap();
+        assert_eq!(lease.unwrap().keys.len(), 2);
+    }
 }
