@@ -6,21 +6,19 @@ use std::{
     io::{BufRead as _, BufReader, Write as _},
     path::Path,
     process::{Child, ChildStdout, Command, Stdio},
-    sync::{Arc, Mutex, mpsc},
-    thread,
+    sync::{Arc, Mutex},
+    thread::{self, JoinHandle},
 };
 
 use serde_json::Value as Json;
 use tokio::sync::oneshot;
 
-use super::{
-    protocol::{Arguments, Input, MARK, Output, Reply, Request},
-    settings::Version,
-};
+use super::protocol::{Arguments, Input, MARK, Output, Reply, Request};
 use crate::site::{TIMEOUT, until};
 
 pub(super) struct Instance {
     process: Child,
+    reader: Option<JoinHandle<()>>,
     /// `None` when the process has ended.
     waiting: Arc<Mutex<Option<Waiting>>>,
     next_id: u64,
@@ -32,11 +30,11 @@ type Waiting = BTreeMap<u64, oneshot::Sender<Reply>>;
 pub(super) struct Pending(oneshot::Receiver<Reply>);
 
 impl Instance {
-    /// Does not wait for the start. `uses` gets all settings that the program uses.
+    /// Does not wait for the start. `on_use` gets all settings that the program uses, until the instance is dropped.
     pub(super) fn launch(
         arguments: Arguments,
         log: &Path,
-        uses: mpsc::Sender<(Version, Json)>,
+        on_use: impl Fn(Json) + Send + 'static,
     ) -> (Self, Pending) {
         let mut process = Command::new(std::env::current_exe().unwrap())
             .args([
@@ -51,15 +49,12 @@ impl Instance {
             .spawn()
             .unwrap();
         let waiting = Arc::new(Mutex::new(Some(Waiting::new())));
-        let (stdout, version) = (process.stdout.take().unwrap(), arguments.version);
+        let stdout = process.stdout.take().unwrap();
         let shared = Arc::clone(&waiting);
-        thread::spawn(move || {
-            read_outputs(stdout, &shared, |settings| {
-                drop(uses.send((version, settings)))
-            });
-        });
+        let reader = Some(thread::spawn(move || read_outputs(stdout, &shared, on_use)));
         let mut instance = Self {
             process,
+            reader,
             waiting,
             next_id: 0,
         };
@@ -96,6 +91,7 @@ impl Drop for Instance {
     fn drop(&mut self) {
         self.process.kill().unwrap();
         self.process.wait().unwrap();
+        drop(self.reader.take().map(JoinHandle::join));
     }
 }
 

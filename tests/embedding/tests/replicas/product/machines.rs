@@ -46,6 +46,7 @@ impl World {
             Version::Newer => Version::Older,
         };
         self.machines[index].arguments.version = version;
+        self.machines[index].era += 1;
         self.launch(index);
         match self.machines[index].start.take().unwrap().reply().await {
             Reply::Invalid(why) if self.oracle.may_have_been_invalid(version) => {

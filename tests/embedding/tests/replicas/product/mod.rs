@@ -3,7 +3,8 @@
 //!
 //! 1. An instance starts again with its folder and its type. A new replica starts too, once a running instance of its type has
 //!    reported the rejection.
-//! 2. In the end all instances have the same settings and certificate, and an acknowledged save is never lost or mixed.
+//! 2. In the end all instances have the same settings and certificate, and an acknowledged save is never lost or mixed. An orderly
+//!    restart never goes back to older settings.
 //! 3. No file in any folder, no log and no form contains a password.
 //!
 //! | files | content |

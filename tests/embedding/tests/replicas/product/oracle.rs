@@ -46,6 +46,15 @@ pub(super) struct ShownForm {
     pub(super) not_before: u64,
 }
 
+/// Settings that an instance has begun to use.
+pub(super) struct Use {
+    pub(super) machine: usize,
+    /// Counts the kills and changes of version on that machine. Only these may take it back to older settings.
+    pub(super) era: usize,
+    pub(super) version: Version,
+    pub(super) settings: Json,
+}
+
 /// The settings after each revision.
 pub(super) struct States(BTreeMap<u64, Json>);
 
@@ -178,12 +187,25 @@ impl States {
         self.0.range(..=revision).next_back().unwrap().1
     }
 
-    /// Whether an instance may have used these settings: they are those of one revision, and valid.
-    pub(super) fn allow(&self, used: &Json, version: Version) -> bool {
-        let mut valid = self
-            .0
-            .values()
-            .filter(|state| model::is_valid(state, version));
-        valid.any(|state| model::view(state, version) == *used)
+    /// Instances use only the settings of one revision, only valid ones, and in the order of their revisions.
+    pub(super) fn check_uses(&self, uses: impl Iterator<Item = Use>) {
+        let mut reached = BTreeMap::new();
+        for Use {
+            machine,
+            era,
+            version,
+            settings,
+        } in uses
+        {
+            let reached = reached.entry((machine, era)).or_insert(0);
+            let mut later = self.0.range(*reached..);
+            let found = later.find(|(_, state)| {
+                model::is_valid(state, version) && model::view(state, version) == settings
+            });
+            let Some((revision, _)) = found else {
+                panic!("{machine} has used {settings}, which no revision from {reached} on has");
+            };
+            *reached = *revision;
+        }
     }
 }

@@ -28,7 +28,7 @@ pub(super) enum Step {
 }
 
 /// Each history has all of these, and some of them again.
-const STEPS: [Step; 18] = [
+const STEPS: [Step; 19] = [
     Step::Save,
     Step::Save,
     Step::Save,
@@ -45,6 +45,7 @@ const STEPS: [Step; 18] = [
     Step::KillDuringUpload,
     Step::KillAll,
     Step::Restart,
+    Step::ChangeVersion,
     Step::ChangeVersion,
     Step::Replace,
 ];

@@ -3,14 +3,13 @@
 use std::{collections::BTreeSet, fs, path::PathBuf, sync::mpsc, thread};
 
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
-use serde_json::Value as Json;
 
 use super::{
     admin::{OpenForm, Upload},
     instance::{Instance, Pending},
     leaks::{self, PASSWORD_MARK},
     model,
-    oracle::Oracle,
+    oracle::{Oracle, Use},
     protocol::{Arguments, Reply, Request, Running},
     settings::Version,
     steps::Effect,
@@ -30,8 +29,8 @@ pub(super) struct World {
     pub(super) uploads: Vec<Upload>,
     pub(super) effects: BTreeSet<Effect>,
     /// All settings that an instance has used.
-    used: mpsc::Receiver<(Version, Json)>,
-    uses: mpsc::Sender<(Version, Json)>,
+    used: mpsc::Receiver<Use>,
+    uses: mpsc::Sender<Use>,
     /// Last, so that the processes end before their folders are deleted.
     pub(super) site: Site,
 }
@@ -41,6 +40,8 @@ pub(super) struct Machine {
     pub(super) instance: Option<Instance>,
     /// The outcome of the last start, until a step has needed it.
     pub(super) start: Option<Pending>,
+    /// See [`Use::era`].
+    pub(super) era: usize,
     log: PathBuf,
 }
 
@@ -59,6 +60,7 @@ impl World {
             },
             instance: None,
             start: None,
+            era: 0,
             log: site.dir(index).with_extension("log"),
         });
         let (uses, used) = mpsc::channel();
@@ -100,12 +102,7 @@ impl World {
         for index in MACHINES {
             self.kill(index).await;
         }
-        for (version, used) in self.used.try_iter() {
-            assert!(
-                states.allow(&used, version),
-                "no revision has the settings {used}"
-            );
-        }
+        states.check_uses(self.used.try_iter());
         MACHINES
             .into_iter()
             .for_each(|index| self.assert_no_leak(index));
@@ -154,7 +151,16 @@ impl World {
         if machine.instance.is_none() {
             println!("  {index} starts as {:?}", machine.arguments.version);
             let arguments = machine.arguments.clone();
-            let (instance, start) = Instance::launch(arguments, &machine.log, self.uses.clone());
+            let (uses, era, version) = (self.uses.clone(), machine.era, arguments.version);
+            let on_use = move |settings| {
+                drop(uses.send(Use {
+                    machine: index,
+                    era,
+                    version,
+                    settings,
+                }))
+            };
+            let (instance, start) = Instance::launch(arguments, &machine.log, on_use);
             (machine.instance, machine.start) = (Some(instance), Some(start));
         }
     }
@@ -198,6 +204,7 @@ impl World {
             return;
         };
         println!("  {index} is killed");
+        self.machines[index].era += 1;
         let had_ended = instance.has_ended();
         drop(instance);
         if let Some(start) = self.machines[index].start.take() {
