@@ -52,8 +52,8 @@ pub(crate) fn not_proposed(error: &ProposeError) -> Status {
 pub(crate) fn not_confirmed(error: &BarrierError) -> Status {
     match error {
         BarrierError::NoQuorum { waited } => Reason::NoQuorum.status(format!(
-            "no leader with a quorum answered within {waited:.1?}; try again, or read with local \
-             consistency"
+            "no leader with a quorum answered within {waited:.1?}; try again when most nodes run; \
+             a read with local consistency, such as `kvctl get --local`, needs no quorum"
         )),
         _ => Reason::Stopped.status(error.to_string()),
     }
