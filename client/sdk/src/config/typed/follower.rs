@@ -1,6 +1,6 @@
 //! The task that builds a configuration after each change of its prefix.
 
-use std::{sync::Arc, time::SystemTime};
+use std::{slice, sync::Arc, time::SystemTime};
 
 use serde::de::DeserializeOwned;
 use tokio::time::MissedTickBehavior;
@@ -12,7 +12,7 @@ use super::{
     override_watcher::OverrideWatcher,
 };
 use crate::{
-    Mirror, Override,
+    Client, Mirror, Override,
     config::{
         cache::{CacheQueue, SavedState},
         last_good::Trial,
@@ -23,6 +23,9 @@ use crate::{
 /// The task that builds a configuration from each state of the mirror.
 pub(super) struct Follower<T> {
     pub(super) loader: Arc<ConfigLoader<T>>,
+    pub(super) client: Client,
+    /// Why the configuration reveals secrets; `None`: it does not.
+    pub(super) reason: Option<String>,
     pub(super) changes: ChangeReceiver,
     pub(super) mirror: Mirror,
     pub(super) shared: Arc<Shared<T>>,
@@ -107,6 +110,7 @@ impl<T: DeserializeOwned + Send + Sync> Follower<T> {
                         self.reject_override(&error);
                         return self.accept(loaded, now).await;
                     }
+                    self.accept_skipped(&now, &error, active.as_ref()).await;
                     self.cache.flush().await;
                     self.reject(now.view.revision(), error);
                 }
@@ -137,6 +141,29 @@ impl<T: DeserializeOwned + Send + Sync> Follower<T> {
             let confirmed_at = complete.confirmed_at.unwrap_or(SystemTime::UNIX_EPOCH);
             self.accept(loaded, complete).await;
             *self.shared.outdated.lock() = Some(confirmed_at);
+        }
+    }
+
+    /// A replica that was behind gets several changes at once. If it rejects the last one, it takes the state with which other
+    /// instances have kept running.
+    async fn accept_skipped(
+        &mut self,
+        now: &MirrorSnapshot,
+        error: &ConfigError,
+        active: Option<&Arc<Override>>,
+    ) {
+        let processed = *self.shared.processed.borrow();
+        let skipped = processed + 1..now.view.changed();
+        if skipped.is_empty() || self.client.replica_caches().is_none() || self.is_known(error) {
+            return;
+        }
+        let (prefixes, reason) = (slice::from_ref(&self.loader.prefix), self.reason.as_deref());
+        let kept = SavedState::kept_elsewhere(&self.client, prefixes, processed, reason).await;
+        if let Some(state) = kept.filter(|state| skipped.contains(&state.revision()))
+            && let snapshot = state.snapshot()
+            && let Ok(loaded) = self.build(&snapshot, active)
+        {
+            self.accept(loaded, snapshot).await;
         }
     }
 
@@ -215,12 +242,20 @@ impl<T: DeserializeOwned + Send + Sync> Follower<T> {
         }
     }
 
+    fn is_known(&self, error: &ConfigError) -> bool {
+        let rejected = self.shared.rejected.lock();
+        rejected.as_ref().is_some_and(|it| it.error == *error)
+    }
+
     fn reject(&self, revision: u64, error: ConfigError) {
         let error = match (error, self.mirror.failure()) {
             (ConfigError::Secret { key, .. }, Some(why)) => ConfigError::Secret { key, why },
             (error, _) => error,
         };
-        tracing::warn!(revision, %error, "a configuration change was rejected");
+        // Each lock below the prefix brings a new revision with the same fault.
+        if !self.is_known(&error) {
+            tracing::warn!(revision, %error, "a configuration change was rejected");
+        }
         self.shared.mark_outdated(&self.mirror);
         self.shared.reject(Rejected { revision, error });
     }

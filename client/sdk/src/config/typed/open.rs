@@ -396,7 +396,7 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
             let writer = CacheWriter {
                 serial: cache.newest(),
                 cache,
-                client,
+                client: client.clone(),
                 mirror: mirror.clone(),
                 requests: queue.requests.subscribe(),
                 status: Arc::clone(&queue.status),
@@ -427,9 +427,11 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
             client: writer,
             mirror: mirror.clone(),
         };
-        let editor = Some(Editor::new(Arc::clone(&loader), store, reason));
+        let editor = Some(Editor::new(Arc::clone(&loader), store, reason.clone()));
         let follower = Follower {
             fallback,
+            client,
+            reason,
             loader,
             changes,
             mirror: mirror.clone(),

@@ -276,6 +276,30 @@ async fn a_new_replica_starts_with_what_an_instance_of_its_type_has_kept() {
 }
 
 #[tokio::test]
+async fn a_replica_that_was_off_takes_the_last_good_change_before_a_rejected_one() {
+    let site = Site::new(3);
+    let run = |index| start(replica(&site, index));
+    let (first, second, third) = tokio::join!(run(0), run(1), run(2));
+    set_limit(&first.client(), "1").await;
+    let config = shop(&first).open().await.unwrap();
+    drop(shop(&third).open().await.unwrap());
+    drop(third);
+    assert!(offer(&first, &config, "2").await);
+    assert!(!offer(&first, &config, "many").await);
+    let fleet = second.client().with_timeout(TIMEOUT).fleet();
+    until("the report", async || {
+        let entries = fleet.list("shop/").await.unwrap().entries;
+        (entries.iter()).any(|it| it.report.state == ReportState::Rejected)
+    })
+    .await;
+
+    let third = replica(&site, 2).start().await.unwrap();
+    let config = shop(&third).open().await.unwrap();
+    until("the rejection", async || config.status().rejected.is_some()).await;
+    assert_eq!(config.load().limit, 2);
+}
+
+#[tokio::test]
 async fn a_new_replica_starts_with_the_defaults_if_the_first_change_was_rejected() {
     let site = Site::new(2);
     let (first, second) = tokio::join!(start(site.replica(0)), start(site.replica(1)));
