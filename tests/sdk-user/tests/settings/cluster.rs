@@ -33,6 +33,22 @@ async fn of_two_saves_at_once_exactly_one_succeeds() {
     }
 }
 
+/// Neither save creates a key, so only the conditions on the single keys can notice the other one.
+#[tokio::test]
+async fn saves_of_different_keys_conflict_too() {
+    let cluster = Cluster::start().await;
+    let config = cluster.open::<BTreeMap<String, u8>>("app/").await;
+    for changed in [json!({"a": 1, "b": 2}), json!({"a": 1})] {
+        let both = json!({"a": 1, "b": 1});
+        edit(&config, |it| *it = both).await.unwrap();
+        let (mut one, mut other) = (config.form().await.unwrap(), config.form().await.unwrap());
+        one.settings["a"] = json!(2);
+        other.settings = changed;
+        let results = tokio::join!(config.save(&one, "Ann"), config.save(&other, "Bob"));
+        assert!(results.0.is_ok() != results.1.is_ok(), "{results:?}");
+    }
+}
+
 #[tokio::test]
 async fn leased_keys_are_no_part_of_a_form_and_cause_no_conflict() {
     let cluster = Cluster::start().await;
@@ -90,6 +106,9 @@ async fn a_save_checks_as_many_keys_as_fit_into_a_transaction() {
         beyond,
         "the settings have 512 keys, but a save can check only 511",
     );
+    let renamed = (0..max).map(|it| (format!("new{it}"), 1)).collect();
+    let replaced = edit(&config, |it| *it = renamed).await;
+    assert_refused(replaced, "the settings have 1022 keys");
 }
 
 #[tokio::test]

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_client::{Config, ConfigError, Revision, SaveError, Secret, testing::MemoryStore};
+use holdfast_client::{
+    Config, ConfigError, Revision, SaveError, Secret, limits, testing::MemoryStore,
+};
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
@@ -87,6 +89,12 @@ async fn a_save_that_would_be_rejected_writes_nothing() {
             "pasword",
             json!("hunter2"),
             "pasword: the service would not use this value",
+        ),
+        ("moto", Json::Null, "moto: the service would not use"),
+        (
+            "motto",
+            json!("x".repeat(limits::VALUE_BYTES + 1)),
+            "motto: the value is larger",
         ),
     ] {
         assert_refused(edit(&config, |it| it[field] = value).await, beginning);
@@ -317,4 +325,49 @@ async fn a_form_prints_no_value_and_a_fixed_config_has_none() {
         fixed.save(&form, "").await,
         Err(SaveError::NoStore)
     ));
+}
+
+#[tokio::test]
+async fn a_form_has_the_types_of_the_fields() {
+    #[derive(Deserialize)]
+    #[allow(dead_code, reason = "serde reads the fields")]
+    struct Typed {
+        flag: bool,
+        count: u8,
+        text: String,
+    }
+    let store = store_with(json!({"flag": "false", "count": "5", "text": 7}));
+    let config = open::<Typed>(&store);
+    let shown = json!({"flag": false, "count": 5, "text": "7"});
+    assert_eq!(config.form().await.unwrap().settings, shown);
+    assert_eq!(edit(&config, |_| {}).await.unwrap().revision, 1);
+}
+
+#[tokio::test]
+async fn an_unchanged_form_of_an_empty_prefix_writes_nothing() {
+    let config = open::<BTreeMap<String, u8>>(&MemoryStore::new());
+    assert_eq!(edit(&config, |_| {}).await.unwrap().revision, 0);
+}
+
+#[tokio::test]
+async fn a_form_belongs_to_its_prefix() {
+    let store = MemoryStore::new();
+    let [one, other] = ["one/", "other/"].map(|prefix| {
+        let builder = store.config::<Json>(prefix).allow_empty_start();
+        builder.open_blocking().unwrap()
+    });
+    let saved = other.save(&one.form().await.unwrap(), "").await;
+    assert!(matches!(saved, Err(SaveError::Conflict)), "{saved:?}");
+}
+
+#[tokio::test]
+async fn an_undo_leaves_the_neighbours_of_a_prefix_without_its_slash() {
+    let store = store_with(json!({"shopminutes": 5, "shopping/old": 1}));
+    store.delete("shopping/old");
+    store.put_all([("shopminutes", 6), ("shopping/new", 2)]);
+    let config = store.config::<App>("shop").open_blocking().unwrap();
+    let (form, first) = (config.form().await.unwrap(), Revision::new(1).unwrap());
+    config.undo(&form, first, "").await.unwrap();
+    let expected = json!({"shopminutes": 5, "shopping": {"new": 2}});
+    assert_eq!(seen_at(&store, "n1"), expected);
 }

@@ -9,6 +9,7 @@ mod family;
 mod cluster;
 mod forms;
 mod laws;
+mod layers;
 mod passwords;
 mod put_config;
 mod secrecy;

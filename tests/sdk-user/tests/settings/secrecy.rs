@@ -132,6 +132,8 @@ async fn half_of_a_flattened_option_is_not_saved() {
     let config = open::<Flat<Option<Login>>>(&MemoryStore::new());
     let half = edit(&config, |it| it["user"] = json!("ann"));
     assert_refused(half.await, "user: the service would not use this value");
+    let half = edit(&config, |it| it["password"] = json!("hunter2"));
+    assert_refused(half.await, "password: the service would not use this value");
     let whole = json!({"user": "ann", "password": "hunter2"});
     edit(&config, |it| *it = whole).await.unwrap();
     assert!(config.load().all.is_some());
@@ -226,4 +228,14 @@ async fn a_secret_that_a_field_has_refused_is_an_error() {
     let removed = edit(&config, |it| drop(crate::remove(it, "password")));
     removed.await.unwrap();
     assert_eq!(config.status().rejected, None);
+}
+
+#[tokio::test]
+async fn a_secret_of_the_defaults_can_be_removed() {
+    let builder = MemoryStore::new().config::<One<Secret<String>>>("");
+    let builder = builder.defaults(json!({"field": "hunter2"}));
+    let builder = builder.allow_empty_start().reveal("test");
+    let config = builder.open_blocking().unwrap();
+    edit(&config, |it| *it = json!({})).await.unwrap();
+    assert!(config.load().field.is_none());
 }

@@ -33,7 +33,7 @@ use std::{
     sync::atomic::{AtomicUsize, Ordering},
 };
 
-use holdfast_model::setting::Setting;
+use holdfast_model::setting::{Scalar, Setting};
 use holdfast_seal::field::observing;
 use serde::{Deserialize, de::DeserializeOwned};
 
@@ -59,6 +59,8 @@ pub(super) struct State {
     is_buffered: bool,
     /// It has one of its other forms.
     is_converted: bool,
+    /// The number or boolean that its field has read from its text.
+    pub(super) parsed: Option<Scalar>,
     /// The names of its fields are offered as numbers or booleans.
     has_parsed_names: bool,
     /// A lower layer has it, but the chosen variant does not.

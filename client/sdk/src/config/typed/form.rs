@@ -4,13 +4,15 @@
 //! 1. It reads the keys, and compares their digest with that of the form.
 //! 2. It finds the [`difference`] between the settings that were given and those that came back.
 //! 3. It applies that to the keys in memory, as a [`draft`], and lets the type show which of the new values are secrets.
-//! 4. It reads the draft as the configuration would, and checks that each new value has arrived: see [`reading`].
+//! 4. It reads the draft as the configuration would, and checks that each new value has arrived: see [`reading`]. It does
+//!    the same for the [`other_places`].
 //! 5. It writes the draft in one transaction, unless the keys have changed meanwhile: see [`store`].
 
 mod difference;
 mod draft;
 mod editor;
 mod error;
+mod other_places;
 mod placeholder;
 mod reading;
 mod store;
@@ -78,7 +80,7 @@ impl<T: DeserializeOwned> Config<T> {
     /// Writes what was changed in a form, as one revision. `note` appears in the history. Values of
     /// [`Secret`](crate::Secret) fields are stored as secrets.
     ///
-    /// A changed value goes to the key that it came from, and a new one to the key for the whole cluster. A removed entry
+    /// A changed value goes to the key that it came from, and a new one to the layer of its group. A removed entry
     /// takes all keys below it, also those for other roles and nodes. This configuration has the new settings when the call
     /// returns, unless it has lost the cluster.
     ///

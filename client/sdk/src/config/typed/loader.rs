@@ -120,6 +120,13 @@ impl<T: DeserializeOwned> ConfigLoader<T> {
         layers::settings(&self.prefix, view).next().is_none()
     }
 
+    /// Whether a key may only begin like the prefix, as `shopping/port` does with `shop`, and is no field of the type.
+    pub(super) fn is_neighbour(&self, key: &Key) -> bool {
+        let name = name_of(key, &self.prefix);
+        let top = name.split(['/', '@']).next().unwrap_or_default();
+        self.prefix.ends_with(char::is_alphanumeric) && unused::is_ignored::<T>(top)
+    }
+
     /// Selects the secrets that a service at this place may read: not those of other nodes, roles or fields.
     pub(super) fn secret_filter(&self, place: &Place) -> SecretFilter {
         let (prefix, selector) = (self.prefix.clone(), place.selector.clone());

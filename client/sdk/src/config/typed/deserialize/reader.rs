@@ -51,8 +51,11 @@ impl Reader<'_> {
         V: Visitor<'de>,
     {
         let text = self.text().map(|text| text.trim().to_ascii_lowercase());
-        match text.and_then(|text| text.parse::<T>().ok()) {
-            Some(value) => value.into_deserializer().deserialize_any(visitor),
+        match text.as_ref().and_then(|text| text.parse::<T>().ok()) {
+            Some(value) => {
+                self.node.state.parsed = text.as_deref().and_then(Scalar::parse);
+                value.into_deserializer().deserialize_any(visitor)
+            }
             None => self.deserialize_any(visitor),
         }
     }

@@ -27,6 +27,8 @@ pub(in crate::config::typed) enum Usage {
     Plain,
     /// Only a variant or a flattened `Option` that does not fit has a field for it.
     Discarded,
+    /// A stored secret for which only such a field has asked.
+    DiscardedSecret,
     Ignored,
 }
 
@@ -131,7 +133,11 @@ impl Survey {
         let stored = &self.stored;
         let id = trials.node(at).state.id;
         if let Content::Secret(name) = &trials.node(at).content {
-            return if stored.observed.requested.contains(&**name) {
+            let is_requested = stored.observed.requested.contains(&**name);
+            let has_failed_variant = stored.is_valid() && !stored.run.complaints.is_empty();
+            return if is_requested && has_failed_variant && !trials.is_used(id) {
+                Usage::DiscardedSecret
+            } else if is_requested {
                 Usage::Secret
             } else if stored.is_valid() && trials.run_hiding(at) == stored.run {
                 Usage::Ignored

@@ -20,6 +20,7 @@ use crate::{
         typed::keys::{Keys, Write},
         values::leaf_value,
     },
+    limits,
 };
 
 /// The keys as they will be after a save.
@@ -33,6 +34,8 @@ pub(super) struct Draft<'a> {
     keys: Keys,
     /// The field and the layer of each valid key without a lease.
     names: BTreeMap<Key, Name>,
+    /// Those before the save.
+    names_before: Vec<Name>,
 }
 
 /// What a key stands for.
@@ -40,7 +43,7 @@ pub(super) struct Draft<'a> {
 pub(super) struct Name {
     pub(super) field: Vec<String>,
     /// The mark of an empty field counts as a key of the cluster.
-    layer: Layer,
+    pub(super) layer: Layer,
 }
 
 impl<'a> Draft<'a> {
@@ -53,13 +56,15 @@ impl<'a> Draft<'a> {
     ) -> Self {
         let keys = stored.stored().map(|entry| &entry.key);
         let names = keys.filter_map(|key| Some((key.clone(), Name::of(prefix, key)?)));
+        let names = BTreeMap::from_iter(names);
         Self {
             prefix,
             place,
             before,
             secrets: secrets.iter().map(|it| before.stored_names(it)).collect(),
             keys: stored.next(),
-            names: names.collect(),
+            names_before: names.values().cloned().collect(),
+            names,
         }
     }
 
@@ -79,7 +84,8 @@ impl<'a> Draft<'a> {
 
     /// Writes a value to the layer that it came from.
     fn set(&mut self, shown: &FieldPath, value: &Json) -> Result<(), SaveError> {
-        let mut layer = self.before.layer(shown);
+        let layer = self.before.layer(shown);
+        let mut layer = layer.unwrap_or_else(|| self.layer_of_group(&shown[..shown.len() - 1]));
         if self.before.is_group(shown) {
             self.remove(shown)?;
             layer = Layer::Cluster;
@@ -100,6 +106,23 @@ impl<'a> Draft<'a> {
                 self.add(&field, value, &layer)
             }
         }
+    }
+
+    /// The layer for a new field of a group: the cluster's, unless only a role or a node has that group or its variant.
+    fn layer_of_group(&self, shown: &FieldPath) -> Layer {
+        if let Some(layer) = self.before.layer_of_variant(shown) {
+            return layer;
+        }
+        if shown.is_empty() || self.before.has_default(shown) {
+            return Layer::Cluster;
+        }
+        let group = self.before.stored_names(shown);
+        let layers = self.names_before.iter().filter_map(|name| {
+            let rank = self.place.selector.rank(&name.layer, false)?;
+            let is_related = name.field.starts_with(&group) || group.starts_with(&name.field);
+            is_related.then_some((rank, &name.layer))
+        });
+        layers.min().map_or(Layer::Cluster, |(_, it)| it.clone())
     }
 
     /// Removes a field from all layers.
@@ -161,12 +184,13 @@ impl<'a> Draft<'a> {
             // The check of the result finds that the lease's value still applies.
             return Ok(());
         }
+        let value = limited_value(field, value)?;
         let (field, layer) = (field.to_vec(), layer.clone());
         self.names.insert(key.clone(), Name { field, layer });
         let write = if is_secret {
-            Write::Secret(secret::from_value(&leaf_value(value)))
+            Write::Secret(secret::from_value(&value))
         } else {
-            Write::Plain(leaf_value(value))
+            Write::Plain(value)
         };
         self.keys.write(key, write);
         Ok(())
@@ -189,7 +213,8 @@ impl<'a> Draft<'a> {
             self.delete(|other, _| *other == key);
             return self.add(&name.field, &document, &name.layer);
         }
-        self.keys.write(key, Write::Plain(leaf_value(&document)));
+        let value = limited_value(&name.field, &document)?;
+        self.keys.write(key, Write::Plain(value));
         Ok(())
     }
 
@@ -232,6 +257,15 @@ impl Name {
             layer: if is_mark { Layer::Cluster } else { layer },
         })
     }
+}
+
+fn limited_value(field: &FieldPath, json: &Json) -> Result<Value, SaveError> {
+    let (value, max) = (leaf_value(json), limits::VALUE_BYTES);
+    if value.size() > max {
+        let message = format!("the value is larger than {max} bytes; shorten it");
+        return Err(SaveError::at(field, message));
+    }
+    Ok(value)
 }
 
 /// The field of a group, which replaces a single value if necessary.

@@ -10,11 +10,12 @@ use super::{
     Base, Form, SaveError,
     difference::{self, Change, SecretFields},
     draft::{Draft, Name},
+    other_places,
     reading::Reading,
     store::{Store, digest},
 };
 use crate::{
-    ConfigError, Key, Place, Revision, Value,
+    ConfigError, Entry, Key, Place, Revision, Value,
     config::typed::{
         keys::{Keys, Write},
         loader::ConfigLoader,
@@ -97,21 +98,27 @@ impl<T: DeserializeOwned> Editor<T> {
 
         // With plain values, the type shows which of them are secrets.
         let no_secrets = SecretFields::new();
-        let plain = apply(&changes(&no_secrets)?, &no_secrets)?;
+        let plain_changes = changes(&no_secrets)?;
+        let plain = apply(&plain_changes, &no_secrets)?;
         let trial = self.read(&plain, &place);
         if !trial.fits {
             self.check(&plain, &place).map_err(SaveError::Rejected)?;
         }
-        let secrets = trial.secret_fields();
-        let mut changes = changes(&secrets)?;
-
-        let removed = changes.iter().filter(|change| change.value.is_none());
+        let removed = plain_changes.iter().filter(|it| it.value.is_none());
         let removed = removed.map(|change| change.field.clone());
         let defaults: Vec<_> = removed.filter(|field| trial.has_value(field)).collect();
+        let mut secrets = trial.secret_fields();
+        secrets.retain(|field| !defaults.contains(field));
+
+        let mut changes = changes(&secrets)?;
         changes.extend(defaults.iter().map(|field| Change {
             field: field.clone(),
             value: Some(Json::Null),
         }));
+        // The fields of another variant neither stay behind nor come back.
+        let mut switched = before.switched_fields(&trial);
+        switched.retain(|field| changes.iter().all(|it| !field.starts_with(&it.field)));
+        changes.extend((switched.into_iter()).map(|field| Change { field, value: None }));
 
         let draft = apply(&changes, &secrets)?;
         let after = self.read(&draft, &place);
@@ -138,13 +145,14 @@ impl<T: DeserializeOwned> Editor<T> {
         note: &str,
     ) -> Result<Keys, SaveError> {
         let earlier = self.store.read(&self.loader.prefix, Some(to)).await?;
+        let is_own = |entry: &&Arc<Entry>| !self.loader.is_neighbour(&entry.key);
         let mut draft = stored.next();
-        for entry in stored.stored() {
+        for entry in stored.stored().filter(is_own) {
             if !earlier.entries.contains_key(&entry.key) || earlier.is_leased(&entry.key) {
                 draft.write(entry.key.clone(), Write::Deletion);
             }
         }
-        for entry in earlier.stored() {
+        for entry in earlier.stored().filter(is_own) {
             let is_kept = stored.entries.get(&entry.key).is_some_and(|now| {
                 let has_same_value = !entry.is_secret() && now.value == entry.value;
                 now.lease.is_some() || now.is_same_version(entry) || has_same_value
@@ -214,10 +222,10 @@ impl<T: DeserializeOwned> Editor<T> {
 
     async fn write(&self, stored: &Keys, mut draft: Keys, note: String) -> Result<u64, SaveError> {
         let prefix = &self.loader.prefix;
-        // A configuration rejects a prefix without keys.
-        if draft.stored().next().is_none()
-            && let Ok(mark) = Key::try_from(format!("{prefix}{NO_SETTINGS}"))
-        {
+        other_places::check(&self.loader, stored, &draft, self.reason.is_some())?;
+        // A configuration rejects a prefix that has lost all keys.
+        let has_lost_all = draft.stored().next().is_none() && stored.stored().next().is_some();
+        if has_lost_all && let Ok(mark) = Key::try_from(format!("{prefix}{NO_SETTINGS}")) {
             draft.write(mark, Write::Plain(Value::Json("{}".to_owned())));
         }
         self.store.write(prefix, stored, &draft, note).await

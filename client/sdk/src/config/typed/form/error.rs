@@ -24,7 +24,7 @@ pub enum SaveError {
     )]
     #[non_exhaustive]
     TooManyKeys {
-        /// The keys below the prefix, before or after the save.
+        /// The keys below the prefix, before or after the save, or those that it writes and deletes.
         keys: usize,
         /// The limit.
         max: usize,

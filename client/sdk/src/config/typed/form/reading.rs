@@ -63,7 +63,7 @@ impl Reading {
     pub(super) fn secret_fields(&self) -> SecretFields {
         fn add(node: &Node, field: &FieldPath, found: &mut SecretFields) {
             match (node.state.usage, &node.content) {
-                (Usage::Secret, _) => drop(found.insert(field.to_vec())),
+                (Usage::Secret | Usage::DiscardedSecret, _) => drop(found.insert(field.to_vec())),
                 (Usage::Plain | Usage::Discarded, Content::Group(parts)) => {
                     for part in parts {
                         add(part, &below(field, part), found);
@@ -77,12 +77,54 @@ impl Reading {
         found
     }
 
-    /// The layer that a field has its value from, or else the cluster's.
-    pub(super) fn layer(&self, field: &FieldPath) -> Layer {
-        match self.node(field).and_then(|node| self.source(node)) {
-            Some(source) if !marks_empty(source.entry.key.as_bytes()) => source.layer.clone(),
-            _ => Layer::Cluster,
+    /// The stored fields that only one of two readings uses, because they have chosen different variants.
+    pub(super) fn switched_fields(&self, other: &Self) -> Vec<Vec<String>> {
+        fn add(one: &Node, other: &Node, field: &FieldPath, found: &mut Vec<Vec<String>>) {
+            for one in one.content.parts().iter().filter(|it| is_own_key(it)) {
+                let Some(other) = part(other, &one.name).filter(|it| is_own_key(it)) else {
+                    continue;
+                };
+                match (one.state.usage, other.state.usage) {
+                    (Usage::Plain | Usage::Secret, Usage::Ignored)
+                    | (Usage::Ignored, Usage::Plain | Usage::Secret) => {
+                        found.push(below(field, one));
+                    }
+                    (Usage::Plain, Usage::Plain) => add(one, other, &below(field, one), found),
+                    _ => {}
+                }
+            }
         }
+        let mut found = Vec::new();
+        if self.fits && other.fits {
+            add(&self.settings, &other.settings, &[], &mut found);
+        }
+        found
+    }
+
+    /// The layer of the key that a field has its value from. `None`: no key gives it a value here.
+    pub(super) fn layer(&self, field: &FieldPath) -> Option<Layer> {
+        let node = self.node(field).filter(|node| !node.state.is_unused)?;
+        let source = self.source(node)?;
+        (!marks_empty(source.entry.key.as_bytes())).then(|| source.layer.clone())
+    }
+
+    /// The layer of the key that has chosen the variant of a group, if lower layers have the fields of another one.
+    pub(super) fn layer_of_variant(&self, group: &FieldPath) -> Option<Layer> {
+        let node = self.node(group)?;
+        let parts = node.content.parts();
+        let highest = parts.iter().filter(|part| part.rank == node.rank);
+        let mut sources = highest.filter_map(|part| self.source(part));
+        let has_other_variant = parts.iter().any(|part| part.state.is_unused);
+        let source = sources.next().filter(|_| has_other_variant)?;
+        Some(source.layer.clone())
+    }
+
+    /// Whether the defaults have a value at or below a field.
+    pub(super) fn has_default(&self, field: &FieldPath) -> bool {
+        fn has_default(node: &Node) -> bool {
+            node.origin == Origin::Default || node.content.parts().iter().any(has_default)
+        }
+        self.node(field).is_some_and(has_default)
     }
 
     pub(super) fn is_group(&self, field: &FieldPath) -> bool {
@@ -124,7 +166,7 @@ impl Reading {
             (Usage::Secret, ..) if is_sealed => Ok(()),
             (Usage::Secret | Usage::Unknown, ..) => Err(SaveError::at(field, UNCLEAR)),
             (_, Some(node), _) if self.is_leased(node) => Err(SaveError::at(field, LEASED)),
-            (_, _, Json::Null) => Ok(()),
+            (Usage::Plain | Usage::Discarded, _, Json::Null) => Ok(()),
             (Usage::Plain | Usage::Discarded, _, Json::Object(parts)) if !parts.is_empty() => {
                 let mut parts = parts.iter();
                 parts.try_for_each(|(name, part)| {
@@ -177,7 +219,7 @@ impl Reading {
         Some(match (node.state.usage, &node.content) {
             (Usage::Plain, _) if node.origin == Origin::Absent => to_json(node),
             _ if node.origin == Origin::Absent => return None,
-            (Usage::Secret, _) => placeholder::of(field),
+            (Usage::Secret | Usage::DiscardedSecret, _) => placeholder::of(field),
             (_, Content::Scalar(Scalar::Null)) => Json::Null,
             // A list is saved as a whole, so its items must keep the fields of a newer version.
             (Usage::Ignored, _) if in_list => to_json(node),
@@ -198,13 +240,20 @@ impl Reading {
     }
 }
 
+/// Whether a key sets it, which has not given way to the variant of a higher layer.
+fn is_own_key(node: &Node) -> bool {
+    matches!(node.origin, Origin::Key(_) | Origin::Path(_)) && !node.state.is_unused
+}
+
 /// A list is one value, so none of its items can be encrypted.
 fn check_items(node: &Node, field: &FieldPath) -> Result<(), SaveError> {
     let parts = node.content.parts().iter();
     for part in parts.filter(|part| part.origin != Origin::Absent) {
         let field = below(field, part);
         match part.state.usage {
-            Usage::Secret => return Err(SaveError::at(&field, WITHIN_LIST)),
+            Usage::Secret | Usage::DiscardedSecret => {
+                return Err(SaveError::at(&field, WITHIN_LIST));
+            }
             Usage::Unknown => return Err(SaveError::at(&field, UNCLEAR)),
             Usage::Ignored => {}
             Usage::Plain | Usage::Discarded => check_items(part, &field)?,
@@ -214,10 +263,11 @@ fn check_items(node: &Node, field: &FieldPath) -> Result<(), SaveError> {
 }
 
 fn to_json(node: &Node) -> Json {
-    match node.content {
+    let parsed = node.state.parsed.clone().map(Content::Scalar);
+    match parsed.as_ref().unwrap_or(&node.content) {
         // JSON has no infinity, but a field reads it from text.
         Content::Scalar(Scalar::Float(number)) if !number.is_finite() => number.to_string().into(),
-        _ => serde_json::to_value(&node.content).unwrap_or_default(),
+        content => serde_json::to_value(content).unwrap_or_default(),
     }
 }
 

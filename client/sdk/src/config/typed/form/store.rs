@@ -91,10 +91,12 @@ impl Store {
         draft: &Keys,
         note: String,
     ) -> Result<u64, SaveError> {
-        if draft.writes_since(stored).is_empty() {
+        let writes = draft.writes_since(stored).len();
+        if writes == 0 {
             return Ok(stored.revision);
         }
         let keys = stored.stored().count().max(draft.stored().count());
+        let keys = keys.max(writes);
         if keys > MAX_KEYS {
             let max = MAX_KEYS;
             return Err(SaveError::TooManyKeys { keys, max });

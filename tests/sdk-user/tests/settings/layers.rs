@@ -1,0 +1,115 @@
+//! What a save on one node does to the others, and what becomes of the keys of another variant.
+
+use std::collections::BTreeMap;
+
+use holdfast_client::{Config, Secret, testing::MemoryStore};
+use serde::{Deserialize, de::DeserializeOwned};
+use serde_json::json;
+
+use crate::{assert_refused, edit, open, remove, store_with};
+
+#[derive(Debug, Deserialize, PartialEq)]
+struct Server {
+    url: String,
+    retries: Option<u8>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(tag = "type")]
+#[allow(dead_code, reason = "serde reads the fields")]
+enum Storage {
+    File { path: String },
+    Cloud { token: Option<Secret<String>> },
+}
+
+type Servers = BTreeMap<String, Server>;
+type Storages = BTreeMap<String, Storage>;
+
+fn at<T: DeserializeOwned + Send + Sync + 'static>(store: &MemoryStore, node: &str) -> Config<T> {
+    let builder = store.config("").node(node).reveal("test");
+    builder.open_blocking().unwrap()
+}
+
+#[tokio::test]
+async fn a_new_field_goes_to_the_layer_of_its_entry() {
+    let store =
+        store_with(json!({"far/url": "a", "far/url@node:n1": "b", "near/url@node:n1": "c"}));
+    let saved = edit(&at::<Servers>(&store, "n1"), |it| {
+        it["far"]["retries"] = json!(1);
+        it["near"]["retries"] = json!(2);
+    })
+    .await;
+    saved.unwrap();
+    assert_eq!(at::<Servers>(&store, "n1").load()["near"].retries, Some(2));
+    let elsewhere = at::<Servers>(&store, "n2").load_full();
+    assert_eq!((elsewhere.len(), elsewhere["far"].retries), (1, Some(1)));
+}
+
+#[tokio::test]
+async fn a_save_that_another_node_or_role_would_reject_is_refused() {
+    for (layer, place) in [("node:n2", "the node n2"), ("role:web", "the role web")] {
+        let store = store_with(json!({"min": 1, "max": 9, format!("max@{layer}"): 3}));
+        let builder = store.config::<BTreeMap<String, u8>>("").node("n1");
+        let builder = builder.validate(|it| (it["min"] <= it["max"]).then_some(()).ok_or("min"));
+        let config = builder.open_blocking().unwrap();
+        let beginning = format!("{place} has other values, and would reject this change");
+        assert_refused(edit(&config, |it| it["min"] = json!(5)).await, &beginning);
+
+        // What is invalid there already does not prevent a change here.
+        store.put("min", 4);
+        edit(&config, |it| it["min"] = json!(5)).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_save_is_checked_at_the_node_of_the_form_and_at_that_of_the_save() {
+    let store = store_with(json!({"min": 1, "max": 9}));
+    let [one, other] = ["n1", "n2"].map(|node| {
+        let builder = store.config::<BTreeMap<String, u8>>("").node(node);
+        let builder = builder.validate(|it| (it["min"] <= it["max"]).then_some(()).ok_or("min"));
+        builder.open_blocking().unwrap()
+    });
+    store.put("max@node:n1", 0);
+    for (shown, saving) in [(&one, &other), (&other, &one)] {
+        let mut form = shown.form().await.unwrap();
+        form.settings["min"] = json!(2);
+        assert_refused(saving.save(&form, "").await, "the validator rejected it");
+    }
+}
+
+#[tokio::test]
+async fn the_variant_of_one_node_leaves_that_of_the_others() {
+    let store = store_with(json!({"a/type": "File", "a/path": "/all", "a/type@node:n1": "Cloud"}));
+    let config = at::<Storages>(&store, "n1");
+    let own = json!({"type": "File", "path": "/own"});
+    edit(&config, |it| it["a"] = own).await.unwrap();
+    for (node, expected) in [("n1", "/own"), ("n2", "/all")] {
+        let storages = at::<Storages>(&store, node).load_full();
+        assert!(matches!(&storages["a"], Storage::File { path } if path == expected));
+    }
+}
+
+#[tokio::test]
+async fn the_keys_of_an_earlier_variant_never_come_back() {
+    let has_token =
+        |config: &Config<Storages>| matches!(config.load()["a"], Storage::Cloud { token: Some(_) });
+    let store = store_with(json!({"a/type": "Cloud"}));
+    store.put_secret("a/token", "hunter2");
+    let config = open::<Storages>(&store);
+    let to_file = edit(&config, |it| {
+        it["a"]["type"] = json!("File");
+        it["a"]["path"] = json!("/srv");
+    });
+    to_file.await.unwrap();
+    store.put("a/type", "Cloud");
+    assert!(!has_token(&config));
+
+    store.put("a/type", "File");
+    store.put_secret("a/token", "hunter2");
+    let to_cloud = edit(&config, |it| {
+        it["a"]["type"] = json!("Cloud");
+        remove(&mut it["a"], "path");
+    });
+    to_cloud.await.unwrap();
+    assert!(!has_token(&config));
+}
