@@ -10,10 +10,9 @@ use std::{
     thread::{self, JoinHandle},
 };
 
-use serde_json::Value as Json;
 use tokio::sync::oneshot;
 
-use super::protocol::{Arguments, Input, MARK, Output, Reply, Request};
+use super::protocol::{Arguments, Event, Input, MARK, Output, Reply, Request};
 use crate::site::{TIMEOUT, until};
 
 pub(super) struct Instance {
@@ -30,11 +29,11 @@ type Waiting = BTreeMap<u64, oneshot::Sender<Reply>>;
 pub(super) struct Pending(oneshot::Receiver<Reply>);
 
 impl Instance {
-    /// Does not wait for the start. `on_use` gets all settings that the program uses, until the instance is dropped.
+    /// Does not wait for the start. `on_event` gets all events, until the instance is dropped.
     pub(super) fn launch(
         arguments: Arguments,
         log: &Path,
-        on_use: impl Fn(Json) + Send + 'static,
+        on_event: impl Fn(Event) + Send + 'static,
     ) -> (Self, Pending) {
         let mut process = Command::new(std::env::current_exe().unwrap())
             .args([
@@ -51,7 +50,9 @@ impl Instance {
         let waiting = Arc::new(Mutex::new(Some(Waiting::new())));
         let stdout = process.stdout.take().unwrap();
         let shared = Arc::clone(&waiting);
-        let reader = Some(thread::spawn(move || read_outputs(stdout, &shared, on_use)));
+        let reader = Some(thread::spawn(move || {
+            read_outputs(stdout, &shared, on_event)
+        }));
         let mut instance = Self {
             process,
             reader,
@@ -107,7 +108,7 @@ impl Pending {
     }
 }
 
-fn read_outputs(stdout: ChildStdout, waiting: &Mutex<Option<Waiting>>, on_use: impl Fn(Json)) {
+fn read_outputs(stdout: ChildStdout, waiting: &Mutex<Option<Waiting>>, on_event: impl Fn(Event)) {
     for line in BufReader::new(stdout).lines().map_while(Result::ok) {
         // A kill can cut off the last line.
         match line
@@ -118,7 +119,7 @@ fn read_outputs(stdout: ChildStdout, waiting: &Mutex<Option<Waiting>>, on_use: i
                 let sender = waiting.lock().unwrap().as_mut().unwrap().remove(&id);
                 drop(sender.unwrap().send(reply));
             }
-            Some(Output::Uses(settings)) => on_use(settings),
+            Some(Output::Event(event)) => on_event(event),
             None => {}
         }
     }

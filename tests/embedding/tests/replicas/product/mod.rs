@@ -6,16 +6,18 @@
 //! 2. In the end all instances have the same settings and certificate, and an acknowledged save is never lost or mixed. An orderly
 //!    restart never goes back to older settings.
 //! 3. No file in any folder, no log and no form contains a password.
+//! 4. The holders of the job's lock never overlap, no save or undo changes a key of that lock, and the job runs in the end.
 //!
 //! | files | content |
 //! |---|---|
 //! | `program`, `settings` | the product, in an older and a newer version |
 //! | `instance`, `protocol` | its processes, and how the test talks to them |
 //! | `steps`, `admin`, `edits`, `machines`, `world` | what people do, and what happens to the machines |
-//! | `oracle`, `model`, `leaks` | what must be true |
+//! | `oracle`, `model`, `leaks`, `holders` | what must be true |
 
 mod admin;
 mod edits;
+mod holders;
 mod instance;
 mod leaks;
 mod machines;

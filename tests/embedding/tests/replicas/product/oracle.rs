@@ -9,7 +9,7 @@ use serde_json::Value as Json;
 
 use super::{
     model::{self, Edit},
-    protocol::Reply,
+    protocol::{Reply, Revisions},
     settings::Version,
 };
 
@@ -95,14 +95,17 @@ impl Oracle {
     }
 
     /// Checks each write against the revisions and notes of the cluster's history.
-    pub(super) fn replay(&self, history: &[(u64, String)]) -> States {
+    pub(super) fn replay(&self, history: &Revisions) -> States {
         let applied = history
+            .of_settings
             .iter()
             .map(|(revision, note)| (*revision, note.parse().unwrap()));
         let applied: BTreeSet<(u64, usize)> = applied.collect();
         let mut states = States(BTreeMap::from([(0, model::initial())]));
         let mut revisions = BTreeMap::new();
         for (revision, number) in applied {
+            let has_changed_lock = history.of_lock.contains(&revision);
+            assert!(!has_changed_lock, "write {number} has changed the lock");
             let earlier = revisions.insert(number, revision);
             assert_eq!(earlier, None, "write {number} has several revisions");
             let next = self.writes[number].apply(number, &states);

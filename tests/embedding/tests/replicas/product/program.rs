@@ -1,6 +1,10 @@
 //! The product, as its maker would write it from the manual. It sets no cache, time limit or start policy.
 
-use std::{error::Error, fmt::Debug, io, process, sync::Arc, thread, time::Duration};
+mod job;
+
+use std::{
+    collections::BTreeSet, error::Error, fmt::Debug, io, process, sync::Arc, thread, time::Duration,
+};
 
 use holdfast_server::{
     Embedded,
@@ -17,7 +21,7 @@ use serde_json::Value as Json;
 use tokio::{net::TcpListener, sync::mpsc, task::JoinSet};
 
 use super::{
-    protocol::{Arguments, Input, MARK, Output, Reply, Request, Running},
+    protocol::{Arguments, Event, Input, MARK, Output, Reply, Request, Revisions, Running},
     settings::{self, Newer, Older, PREFIX, Settings, Version},
 };
 use crate::{
@@ -76,6 +80,7 @@ async fn run<T: Settings>(
     let listener = TcpListener::bind(&arguments.https).await?;
     tasks.spawn(openssl::serve(listener, page.certificate.clone()));
     tasks.spawn(Arc::clone(&page).announce_settings());
+    tasks.spawn(job::run(node.client()));
     send(&Output::Reply(start, page.running()));
     while let Some(Input { id, request }) = inputs.recv().await {
         if matches!(request, Request::Stop) {
@@ -127,7 +132,8 @@ impl<T: Settings> Page<T> {
         changes.mark_changed();
         while changes.changed().await.is_ok() {
             let settings = Arc::clone(&changes.borrow_and_update());
-            send(&Output::Uses(serde_json::to_value(&*settings).unwrap()));
+            let settings = serde_json::to_value(&*settings).unwrap();
+            send(&Output::Event(Event::Uses(settings)));
         }
     }
 
@@ -184,25 +190,22 @@ impl<T: Settings> Page<T> {
                 self.config.status(),
             )));
         }
-        // The test has a deadline for the reply.
-        while !self.has_reported().await {
-            tokio::time::sleep(POLL_INTERVAL).await;
+        if let Some(rejected) = self.config.status().rejected {
+            // The test has a deadline for the reply.
+            while !self.has_reported(rejected.revision).await {
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
         }
         Ok(self.running())
     }
 
-    async fn has_reported(&self) -> bool {
-        let Some(rejected) = self.config.status().rejected else {
-            return true;
-        };
+    async fn has_reported(&self, rejected: u64) -> bool {
         let entries = self.client.fleet().list(PREFIX).await.map(|it| it.entries);
         let mut own = entries
             .iter()
             .flatten()
             .filter(|it| it.instance.contains(&self.node));
-        own.any(|it| {
-            it.report.state == ReportState::Rejected && it.report.offered >= rejected.revision
-        })
+        own.any(|it| it.report.state == ReportState::Rejected && it.report.offered >= rejected)
     }
 
     async fn history(&self) -> Result<Reply, ReadError> {
@@ -211,10 +214,20 @@ impl<T: Settings> Page<T> {
             .history(PREFIX, HistoryOptions::default())
             .await?;
         assert!(!history.more);
-        let entries = history.versions.into_iter().map(|it| it.entry);
-        Ok(Reply::History(
-            entries.map(|it| (it.modified.get(), it.note)).collect(),
-        ))
+        let entries = history.versions.iter().map(|it| &it.entry);
+        // A deletion has no lease, so only the version before it shows that it ends a lock.
+        let locks = entries.clone().filter(|it| it.is_lock_key());
+        let locks: BTreeSet<_> = locks.map(|it| &it.key).collect();
+        let mut revisions = Revisions::default();
+        for entry in entries {
+            if locks.contains(&entry.key) {
+                revisions.of_lock.insert(entry.modified.get());
+            } else {
+                let write = (entry.modified.get(), entry.note.clone());
+                revisions.of_settings.push(write);
+            }
+        }
+        Ok(Reply::History(revisions))
     }
 
     fn running(&self) -> Reply {

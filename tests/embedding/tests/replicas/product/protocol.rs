@@ -1,6 +1,6 @@
 //! The lines of JSON between the test and an instance. They stand for the admin page.
 
-use std::path::PathBuf;
+use std::{collections::BTreeSet, path::PathBuf, time::SystemTime};
 
 use holdfast_server::client::Form;
 use serde::{Deserialize, Serialize};
@@ -60,16 +60,28 @@ pub(super) enum Request {
 #[derive(Serialize, Deserialize)]
 pub(super) enum Output {
     Reply(u64, Reply),
+    Event(Event),
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) enum Event {
     /// The program has begun to use these settings.
     Uses(Json),
+    Works(Work),
+}
+
+/// A moment at which the job had its lock. Ordered by time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct Work {
+    pub(super) at: SystemTime,
+    pub(super) token: u64,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum Reply {
     Running(Running),
     Form(Form),
-    /// The revisions of the settings with their notes.
-    History(Vec<(u64, String)>),
+    History(Revisions),
     /// With the revision.
     Written(u64),
     Conflict,
@@ -81,6 +93,14 @@ pub(super) enum Reply {
     Unknown,
     /// An error that no history may cause.
     Fault(String),
+}
+
+/// The revisions that have changed a key below the prefix.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Revisions {
+    /// With their notes.
+    pub(super) of_settings: Vec<(u64, String)>,
+    pub(super) of_lock: BTreeSet<u64>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -1,4 +1,5 @@
 //! The settings of the product. The newer version adds a field, a secret within a map, and a variant that the older one rejects.
+//! It refuses unknown fields, so it would fail if it saw the keys of the lock.
 
 use std::collections::BTreeMap;
 
@@ -66,6 +67,7 @@ struct OlderDirectory {
 }
 
 #[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub(super) struct Newer {
     stamp: String,
     limits: Limits,

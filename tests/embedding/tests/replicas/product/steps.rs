@@ -63,10 +63,11 @@ pub(super) enum Effect {
     RestartedWithRejectedSettings,
     StartedAlone,
     ReplacedWithRejectedSettings,
+    LockHadSeveralHolders,
 }
 
 impl Effect {
-    pub(super) const ALL: [Self; 10] = [
+    pub(super) const ALL: [Self; 11] = [
         Self::Saved,
         Self::SavedByNewerVersion,
         Self::OneOfTwoSavesWon,
@@ -77,6 +78,7 @@ impl Effect {
         Self::RestartedWithRejectedSettings,
         Self::StartedAlone,
         Self::ReplacedWithRejectedSettings,
+        Self::LockHadSeveralHolders,
     ];
 }
 

@@ -1,16 +1,17 @@
 //! The three machines of one history, from their first start to the final checks.
 
-use std::{collections::BTreeSet, fs, path::PathBuf, sync::mpsc, thread};
+use std::{collections::BTreeSet, fs, path::PathBuf, sync::mpsc, thread, time::SystemTime};
 
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
 use super::{
     admin::{OpenForm, Upload},
+    holders::Holders,
     instance::{Instance, Pending},
     leaks::{self, PASSWORD_MARK},
     model,
     oracle::{Oracle, Use},
-    protocol::{Arguments, Reply, Request, Running},
+    protocol::{Arguments, Event, Reply, Request, Running},
     settings::Version,
     steps::Effect,
 };
@@ -31,6 +32,7 @@ pub(super) struct World {
     /// All settings that an instance has used.
     used: mpsc::Receiver<Use>,
     uses: mpsc::Sender<Use>,
+    holders: Holders,
     /// Last, so that the processes end before their folders are deleted.
     pub(super) site: Site,
 }
@@ -73,6 +75,7 @@ impl World {
             effects: BTreeSet::new(),
             used,
             uses,
+            holders: Holders::default(),
             site,
         };
         world.run_all().await;
@@ -99,10 +102,16 @@ impl World {
             );
         }
         self.assert_one_certificate().await;
+        let now = SystemTime::now();
+        until("the job", async || self.holders.has_work_since(now)).await;
         for index in MACHINES {
             self.kill(index).await;
         }
         states.check_uses(self.used.try_iter());
+        self.holders.assert_no_overlap();
+        if self.holders.count() > 1 {
+            self.effects.insert(Effect::LockHadSeveralHolders);
+        }
         MACHINES
             .into_iter()
             .for_each(|index| self.assert_no_leak(index));
@@ -152,15 +161,17 @@ impl World {
             println!("  {index} starts as {:?}", machine.arguments.version);
             let arguments = machine.arguments.clone();
             let (uses, era, version) = (self.uses.clone(), machine.era, arguments.version);
-            let on_use = move |settings| {
-                drop(uses.send(Use {
+            let holders = self.holders.clone();
+            let on_event = move |event| match event {
+                Event::Uses(settings) => drop(uses.send(Use {
                     machine: index,
                     era,
                     version,
                     settings,
-                }))
+                })),
+                Event::Works(work) => holders.record(index, work),
             };
-            let (instance, start) = Instance::launch(arguments, &machine.log, on_use);
+            let (instance, start) = Instance::launch(arguments, &machine.log, on_event);
             (machine.instance, machine.start) = (Some(instance), Some(start));
         }
     }
