@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// Why a read failed. Reads have no effects and can always be repeated.
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReadError {
     /// The requested revision was compacted.

@@ -13,6 +13,7 @@
 
 mod error;
 mod key;
+mod question;
 mod report;
 
 use std::collections::BTreeSet;

@@ -1,5 +1,7 @@
 //! Encrypts and decrypts in this process, with a mirror of a key's versions.
 
+mod rewrap;
+
 use std::{collections::BTreeMap, fmt, path::PathBuf, sync::Arc, time::Duration};
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
@@ -9,7 +11,7 @@ use holdfast_seal::{OsRandom, SecretBytes, SymmetricKey, transit};
 use parking_lot::Mutex;
 use tokio::{task::JoinSet, time::Instant};
 
-use super::{KeyVersions, TransitError, TransitName, report};
+use super::{KeyVersions, TransitError, TransitName, question::Questions, report};
 use crate::{
     Client, Entry, Mirror, MirrorOptions, MirrorReveal, RangeOptions, ReadError, Report, Secret,
     StartPolicy, Subject,
@@ -35,6 +37,7 @@ pub struct TransitKey {
     uses: Uses,
     held: SharedKeys,
     marks: KeyMarks,
+    questions: Questions,
     /// Empty: none.
     derivation_context: Arc<[u8]>,
     _tasks: Arc<JoinSet<()>>,
@@ -144,6 +147,7 @@ impl TransitLoader {
             follower.start().await;
             let mut tasks = JoinSet::new();
             tasks.spawn(follower.run());
+            let questions = Questions::start(client.clone(), self.name.clone(), &mut tasks);
             Ok(TransitKey {
                 client,
                 name: self.name,
@@ -151,6 +155,7 @@ impl TransitLoader {
                 uses,
                 held,
                 marks,
+                questions,
                 derivation_context: Arc::default(),
                 _tasks: Arc::new(tasks),
             })
@@ -197,6 +202,18 @@ impl TransitKey {
         if !known.versions.contains_key(&known.active) {
             known = self.newest(known.active).await?;
         }
+        self.seal(&known, is_confirmed, plaintext, associated_data)
+            .await
+    }
+
+    /// Encrypts with the version that is active in `known`, and marks it unless the mirror was confirmed.
+    async fn seal(
+        &self,
+        known: &KeyVersions,
+        is_confirmed: bool,
+        plaintext: &[u8],
+        associated_data: &[u8],
+    ) -> Result<String, TransitError> {
         if !known.versions.contains_key(&known.active) {
             let name = &self.name;
             return Err(TransitError::NotPossible(format!(
@@ -249,22 +266,6 @@ impl TransitKey {
                 .date(),
         );
         Ok(Secret::from(plaintext.into_exposed()))
-    }
-
-    /// Encrypts again with the active version, so that the older one can be retired. Fails while a newer version waits.
-    pub async fn rewrap(
-        &self,
-        ciphertext: &str,
-        associated_data: &[u8],
-    ) -> Result<String, TransitError> {
-        if let Some((waiting, ..)) = self.known()?.pending() {
-            return Err(TransitError::NotPossible(format!(
-                "nothing was rewrapped, because version {waiting} still waits; repeat this when it is the active version of {}",
-                self.name
-            )));
-        }
-        let plaintext = self.decrypt(ciphertext, associated_data).await?;
-        self.encrypt(plaintext.expose(), associated_data).await
     }
 
     /// The version that a ciphertext names.

@@ -18,6 +18,7 @@ mod panics;
 mod product;
 mod releases;
 mod restore;
+mod rewrap;
 mod secrets;
 mod site;
 mod tls;

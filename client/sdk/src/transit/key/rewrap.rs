@@ -1,0 +1,51 @@
+//! Moves data to the newest version of its key. An older one is retired next, so the mirror's opinion does not suffice.
+
+use super::TransitKey;
+use crate::{
+    config::key_marks,
+    transit::{KeyVersions, TransitError},
+};
+
+impl TransitKey {
+    /// Encrypts again with the newest version, so that the older ones can be retired.
+    ///
+    /// It first asks a majority which version that is. Concurrent calls share a question that has not been sent yet, so rewrap
+    /// many rows at a time.
+    ///
+    /// # Errors
+    ///
+    /// [`TransitError::Read`] without a majority, [`TransitError::NotPossible`] while the newest version waits, and those of
+    /// [`Self::decrypt`]. Keep the old ciphertext then, and do not retire its version.
+    pub async fn rewrap(
+        &self,
+        ciphertext: &str,
+        associated_data: &[u8],
+    ) -> Result<String, TransitError> {
+        Self::version_of(ciphertext).ok_or(TransitError::Malformed)?;
+        self.check_allowed()?;
+        let newest = self.questions.ask().await?;
+        if let Some((waiting, ..)) = newest.pending() {
+            return Err(TransitError::NotPossible(format!(
+                "nothing was rewrapped, because version {waiting} still waits; repeat this when it is the active version of {}",
+                self.name
+            )));
+        }
+        self.check_same_history(&newest)?;
+        let plaintext = self.decrypt(ciphertext, associated_data).await?;
+        let is_confirmed = key_marks::is_confirmed(&self.mirror);
+        self.seal(&newest, is_confirmed, plaintext.expose(), associated_data)
+            .await
+    }
+
+    /// After a loss of history, the mirror may have another version with the active one's number.
+    fn check_same_history(&self, newest: &KeyVersions) -> Result<(), TransitError> {
+        let known = self.known()?;
+        match [&known, newest].map(|key| key.versions.get(&newest.active)) {
+            [Some(own), Some(stored)] if own != stored => {
+                let why = "this process has a lost version with that number".to_owned();
+                Err(self.unavailable(newest.active, why))
+            }
+            _ => Ok(()),
+        }
+    }
+}
