@@ -10,12 +10,10 @@ mod status;
 #[cfg_attr(windows, path = "windows/no_systemd.rs")]
 mod systemd;
 
-#[cfg(windows)]
-pub(crate) use self::fleet::{FAILED_ITEM, PROOF_ITEM, PROVEN_ITEM, SECOND_STEP, UNCONFIRMED};
 #[cfg(test)]
 pub(crate) use self::systemd::STARTUP_TIMEOUT;
 pub(crate) use self::{
-    fleet::{FALLBACK_ITEM, FleetReporting, health_item, rollout_item},
+    fleet::{FleetReporting, health_item},
     health::Health,
     http::HttpServer,
     own_report::OwnReport,

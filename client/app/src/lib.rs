@@ -36,10 +36,7 @@ mod trial;
 pub mod unit;
 pub mod windows_path;
 
-pub use holdfast_model::{
-    app::{AppName, Definition, digest, is_socket},
-    condition::SEARCH_ITEM,
-};
+pub use holdfast_model::app::{AppName, Definition, digest, is_socket};
 
 pub use self::{
     attachment::{AppSettings, Attachment, IS_ACTIVE, KeyReader, Launch, RELOAD_OR_RESTART},
@@ -49,10 +46,7 @@ pub use self::{
     manifest::{Changes, Entry, Kind, Manifest, Merged},
     nodes::Node,
     publication::{Listener, Outcome, Progress, Publication, Published},
-    report::{
-        CONFLICT_ITEM, LOADED_ITEM, Loaded, NOTE_ITEM, SAVING_ITEM, UNPROVEN_ITEM,
-        other_definition_note,
-    },
+    report::Loaded,
     scan::{Contents, Scan, scan},
     scope::Scope,
     store::{App, Files},

@@ -4,16 +4,14 @@ use std::time::Duration;
 
 use holdfast_client::{Capability, FleetEntry, KeyRange, ReportState, Standing, Timestamp};
 use holdfast_model::{
-    condition::{Assessment, STOPPED_ITEM},
-    rollout::{NOT_RUN, SILENT_MS, STANDBY, UNCHECKED},
+    condition::Assessment,
+    report::{CERTIFICATE_SET, ItemKind},
+    rollout::SILENT_MS,
     service::{Service, ServiceName},
 };
 use serde::Serialize;
 
-use crate::{
-    App, AppError, AppName, CONFLICT_ITEM, LOADED_ITEM, Loaded, NOTE_ITEM, SAVING_ITEM,
-    SEARCH_ITEM, UNPROVEN_ITEM, other_definition_note,
-};
+use crate::{App, AppError, AppName, Loaded};
 
 /// An app on one node.
 #[derive(Serialize)]
@@ -51,6 +49,9 @@ pub struct Node {
     pub lacks_proof: bool,
     #[serde(skip)]
     is_spare: bool,
+    /// Whether it has attached another definition than the stored one.
+    #[serde(skip)]
+    has_other_definition: bool,
     /// Whether its hook or its health check fails.
     #[serde(skip)]
     is_failing: bool,
@@ -71,9 +72,8 @@ impl Node {
     }
 
     /// Whether it is known to have attached the definition that the store has now.
-    pub fn has_stored_definition(&self, name: &AppName) -> bool {
-        let has_other = self.problems.contains(&other_definition_note(name));
-        self.is_current && !self.is_silent() && !has_other
+    pub fn has_stored_definition(&self) -> bool {
+        self.is_current && !self.is_silent() && !self.has_other_definition
     }
 
     /// Whether the service is meant to run there now.
@@ -105,7 +105,7 @@ impl Node {
         // With failover, the lease of its agent shows the loss of a node within seconds.
         let has_no_lease =
             service.is_some_and(|it| it.nodes.get(&node).is_some_and(Option::is_none));
-        let has_stopped = entry.report.items.iter().any(|it| it.name == STOPPED_ITEM);
+        let has_stopped = ItemKind::Stopped.is_in(&entry.report.items);
         let is_silent =
             has_no_lease || has_stopped || entry.heard > Duration::from_millis(SILENT_MS);
         let standing = if is_silent {
@@ -117,8 +117,8 @@ impl Node {
         let runs_service = holder == Some(&node);
 
         let report = &entry.report;
-        let item = |name: &str| report.items.iter().find(|item| item.name == name);
-        let says = |result: &str| report.items.iter().any(|item| item.result == result);
+        let item = |kind: ItemKind<'_>| kind.find(&report.items);
+        let says = |kind: ItemKind<'_>| kind.is_in(&report.items);
 
         let silence = is_silent.then(|| {
             format!("its agent does not report; start the machine, or run `kvctl app attach {app}` there")
@@ -132,7 +132,7 @@ impl Node {
         let items = report
             .items
             .iter()
-            .filter(|it| it.failed || [NOTE_ITEM, SEARCH_ITEM].contains(&it.name.as_str()));
+            .filter(|it| it.failed || ItemKind::Note.matches(*it) || ItemKind::Search.matches(*it));
         let certificate = certificates.iter().find(|it| it.identity == entry.identity);
         let certificate = certificate.filter(|it| it.report.state == ReportState::Rejected);
         let problems = silence
@@ -149,8 +149,8 @@ impl Node {
             problems.push(format!("it is not ready for the service: {why}"));
         }
 
-        let conflict_ms = item(CONFLICT_ITEM).and_then(|it| it.result.parse().ok());
-        let is_searching = standing == Standing::Rejected && item(SEARCH_ITEM).is_some();
+        let conflict_ms = item(ItemKind::Conflict).and_then(|it| it.result.parse().ok());
+        let is_searching = standing == Standing::Rejected && says(ItemKind::Search);
         let shown = if is_searching {
             Standing::Pending
         } else {
@@ -166,10 +166,13 @@ impl Node {
             is_behind: matches!(standing, Standing::Behind | Standing::Pending),
             is_current: report.revision.max(report.offered) >= entry.newest,
             is_loading: !is_silent
-                && (says(NOT_RUN) || says(UNCHECKED) || item(SAVING_ITEM).is_some()),
-            loaded: item(LOADED_ITEM).and_then(|it| Loaded::of(&it.result)),
-            lacks_proof: !is_silent && item(UNPROVEN_ITEM).is_some(),
-            is_spare: says(STANDBY) || holder.is_some_and(|holder| holder != node),
+                && (says(ItemKind::HookNotRun)
+                    || says(ItemKind::HealthUnchecked)
+                    || says(ItemKind::Saving)),
+            loaded: item(ItemKind::Loaded).and_then(|it| Loaded::of(&it.result)),
+            lacks_proof: !is_silent && says(ItemKind::Unproven),
+            has_other_definition: says(ItemKind::OtherDefinition(app)),
+            is_spare: says(ItemKind::HookNotNeeded) || holder.is_some_and(|holder| holder != node),
             is_failing: report.items.iter().any(|item| item.failed),
             conflict_at: conflict_ms.map(Timestamp::from_millis),
             node,
@@ -227,7 +230,7 @@ impl App {
             .await
             .ok()?
             .entries;
-        let set = format!("certificate:{name}");
+        let set = format!("{CERTIFICATE_SET}{name}");
         // Several apps can share a certificate.
         let is_own = |identity: &str| {
             AppName::of_agent(identity).is_some_and(|(app, _)| app == *self.name())

@@ -21,13 +21,6 @@ pub fn service_ca() -> CertificateName {
     CertificateName::known(SERVICE_CA)
 }
 
-/// The item in an agent's report whose digest is the fingerprint of the newest version of an encryption certificate that
-/// its service can decrypt with.
-pub const DECRYPTS_ITEM: &str = "decrypts";
-
-/// The item in a service's report whose digest is the fingerprint of the version with which it encrypts, also after a restart.
-pub const ENCRYPTS_ITEM: &str = "encrypts";
-
 /// The key that records which settings of a certificate the cluster may renew.
 pub fn approval_key(name: &CertificateName) -> Key {
     Key::new(format!("{APPROVALS}{name}")).expect("names are short")

@@ -18,7 +18,7 @@ use std::fmt;
 
 use holdfast_proto::{Timestamp, v1};
 
-pub use self::nodes::{Node, NodeState, SEARCH_ITEM, STOPPED_ITEM};
+pub use self::nodes::{Node, NodeState};
 use crate::{
     app::{AppName, Definition},
     finding::Severity,

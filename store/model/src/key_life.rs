@@ -11,7 +11,7 @@
 mod holder;
 pub mod revival;
 
-pub use self::holder::{Holder, MEMORY_ITEM, Version};
+pub use self::holder::{Holder, Version};
 use crate::lost_key::LossState;
 
 /// What is known about a version that a client has and the cluster lacks.

@@ -18,6 +18,7 @@
 //!
 //! [`condition`] says from these records and the reports of agents whether a service is safe. [`setting`] turns keys and their
 //! [layers](layer) into the fields that a service reads. [`key_life`] has the rules for both kinds of encryption keys.
+//! [`report`] says what the items in reports mean.
 //!
 //! Invariants:
 //!
@@ -46,6 +47,7 @@ pub mod lost_key;
 pub mod proposal;
 pub mod record;
 pub mod renewal;
+pub mod report;
 pub mod rollout;
 pub mod schema;
 pub mod secret;

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use holdfast_proto::{Key, KeyError};
 use serde::{Deserialize, Serialize};
 
-use crate::format;
+use crate::{format, report::ItemKind};
 
 pub use self::{
     plan::NewValue,
@@ -94,7 +94,7 @@ impl Rollout {
     pub const PREFIX: &'static str = "rollouts/";
     /// The name of the item in reports with which a client says that it supports rollouts.
     #[doc(hidden)]
-    pub const ITEM: &'static str = "rollouts";
+    pub const ITEM: &'static str = ItemKind::Rollouts.name();
 
     /// Parses a record.
     pub fn from_json(json: &str) -> Result<Self, serde_json::Error> {
@@ -134,16 +134,6 @@ pub fn unstaged(key: &[u8]) -> Option<&[u8]> {
 pub const ROLE: &str = "rollout";
 /// The field with the names of the selected instances.
 pub const INSTANCES_FIELD: &str = "_rollout";
-/// The name of the item in reports with the health of a service.
-pub const HEALTH_ITEM: &str = "health";
-/// The name of the items whose results are the further prefixes of a set that has rejected a change.
-pub const PREFIX_ITEM: &str = "prefix";
-/// The result of that item until a check has ended that began with the present values.
-pub const UNCHECKED: &str = "not checked yet";
-/// The result of the item `hook` on a node that does not run the service now.
-pub const STANDBY: &str = "not needed: the service does not run here";
-/// The result of the item `hook` until the hook has ended with the present files.
-pub const NOT_RUN: &str = "not run yet";
 /// An instance that has not reported for this time, in ms, has ended. Reports are repeated every minute.
 pub const SILENT_MS: u64 = holdfast_proto::limits::FLEET_REPEAT_MS * 3 / 2;
 const STAGED: &str = "@role:rollout";

@@ -26,8 +26,6 @@ use crate::{
 pub const FOLDER: &str = "holdfast/transit/";
 /// The length of a version.
 pub const KEY_BYTES: usize = 32;
-/// The item in a report whose digest is a version, big-endian, and whose result is the last day on which it decrypted.
-pub const DECRYPTED_ITEM: &str = "decrypted";
 
 /// The name of a key: up to 64 letters, digits, `-`, `_` and `.`, beginning with a letter or a digit.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]

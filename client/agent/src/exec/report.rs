@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use holdfast_client::{Client, Place, Report, Reporter, Subject};
+use holdfast_model::report::ItemKind;
 use holdfast_os::Signal;
 use tokio::{
     sync::watch,
@@ -12,7 +13,7 @@ use tokio::{
 
 use super::{OnChange, runner::RunningEnvironment, watcher::EnvironmentState};
 use crate::{
-    monitor::{ServiceHealth, health_item, rollout_item},
+    monitor::{ServiceHealth, health_item},
     values::MirrorPool,
 };
 
@@ -117,7 +118,7 @@ impl FleetReporter {
         report.roles = self.place.roles().to_vec();
         // Any other command would never use the new values, and so revert a good change.
         if self.on_change == OnChange::Restart {
-            report.items = vec![rollout_item()];
+            report.items = vec![ItemKind::Rollouts.into()];
         }
         report
     }

@@ -2,37 +2,14 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use holdfast_app::{
-    CONFLICT_ITEM, LOADED_ITEM, NOTE_ITEM, SAVING_ITEM, SEARCH_ITEM, UNPROVEN_ITEM,
-};
-use holdfast_client::{
-    Client, Place, Report, ReportItem, Reporter, Rollout, Subject, default_instance,
-};
-use holdfast_model::{
-    certificate::DECRYPTS_ITEM,
-    condition::STOPPED_ITEM,
-    rollout::{HEALTH_ITEM, NOT_RUN, PREFIX_ITEM, UNCHECKED},
-};
+use holdfast_client::{Client, Place, Report, ReportItem, Reporter, Subject, default_instance};
+use holdfast_model::report::ItemKind;
 use holdfast_plan::set::StepBack;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::status::{AppStatus, HookStatus, ServiceHealth, SetStatus, Sets};
 use crate::certificate::CertificateSummary;
-
-/// Tells other agents that a rejected change, and not a stopped service, has made the hook fail.
-pub(crate) const FALLBACK_ITEM: &str = "fallback";
-/// Tells the passive nodes of Windows to avoid the offered revision. On Linux, the record of the service does that.
-pub(crate) const FAILED_ITEM: &str = "failed";
-
-/// The result of that item during a search.
-pub(crate) const UNCONFIRMED: &str = "the newest files have failed once";
-/// The result of that item if the installed files lack more than the last change.
-pub(crate) const SECOND_STEP: &str = "the newest files and those before them do not work";
-/// Tells the passive nodes of Windows the revision of the proven files, or 0.
-pub(crate) const PROVEN_ITEM: &str = "proven";
-/// Tells them that a start has proven those files. Agents of earlier releases also accept a reload.
-pub(crate) const PROOF_ITEM: &str = "proof";
 
 /// Reports every change of a status, until it is dropped.
 pub(crate) struct FleetReporting {
@@ -63,7 +40,7 @@ impl FleetReporting {
         for (name, status) in &apps {
             let mut last = report(name, status, &self.place);
             last.items
-                .insert(0, item(STOPPED_ITEM, "the agent has stopped"));
+                .insert(0, item(ItemKind::Stopped, "the agent has stopped"));
             self.reporter.tell(last);
         }
         if !apps.is_empty() {
@@ -128,7 +105,7 @@ fn report(name: &str, status: &SetStatus, place: &Place) -> Report {
             let is_loaded = status.is_standby
                 || matches!(status.hook, HookStatus::None | HookStatus::Succeeded);
             let item = ReportItem {
-                name: DECRYPTS_ITEM.to_owned(),
+                name: ItemKind::Decrypts.name().to_owned(),
                 digest: hex::decode(newest)
                     .ok()
                     .filter(|_| is_loaded)
@@ -139,51 +116,51 @@ fn report(name: &str, status: &SetStatus, place: &Place) -> Report {
         }
     } else if certificate.is_some() && status.problem.is_none() && reads_private_key(status) {
         // This report may replace the announcement of the first installation.
-        report.items.insert(0, item(DECRYPTS_ITEM, ""));
+        report.items.insert(0, ItemKind::Decrypts.into());
     }
     let used = certificate.filter(|_| !status.is_standby);
     if let Some((address, served)) = used.and_then(|certificate| certificate.served.as_ref()) {
         let mut item = certificate_item(served);
-        item.name = "served".to_owned();
+        item.name = ItemKind::Served.name().to_owned();
         item.result = format!("{address}: {}", item.result);
         report.items.insert(0, item);
     }
-    let notes = status.notes.iter().map(|note| item(NOTE_ITEM, note));
+    let notes = status.notes.iter().map(|note| item(ItemKind::Note, note));
     report
         .items
         .splice(..0, notes.chain(status.app.iter().flat_map(app_items)));
     // First in the list, because a long list of files is truncated.
-    report.items.insert(0, rollout_item());
+    report.items.insert(0, ItemKind::Rollouts.into());
     if status.has_working_fallback {
         report.items.insert(
             0,
             item(
-                FALLBACK_ITEM,
+                ItemKind::Fallback,
                 "the hook has succeeded with the last good files",
             ),
         );
     }
     if status.is_searching {
         let result = "the agent tries which files work, so the stored ones may still be good";
-        report.items.insert(0, item(SEARCH_ITEM, result));
+        report.items.insert(0, item(ItemKind::Search, result));
     }
     if cfg!(windows) {
         let failed = status.step_back.map(|step| match step {
-            StepBack::First => item(FAILED_ITEM, "the newest files do not work"),
-            StepBack::Unconfirmed => item(FAILED_ITEM, UNCONFIRMED),
-            StepBack::Second => item(FAILED_ITEM, SECOND_STEP),
+            StepBack::First => item(ItemKind::Failed, "the newest files do not work"),
+            StepBack::Unconfirmed => ItemKind::FailedOnce.into(),
+            StepBack::Second => ItemKind::FailedTwoSteps.into(),
         });
-        let proven = item(PROVEN_ITEM, &status.proven.to_string());
+        let proven = item(ItemKind::Proven, &status.proven.to_string());
         report.items.splice(
             ..0,
             failed
                 .into_iter()
-                .chain([proven, item(PROOF_ITEM, "by a start")]),
+                .chain([proven, item(ItemKind::Proof, "by a start")]),
         );
     }
     if status.problem.is_some() && certificate.is_none() {
         let further = status.prefixes.iter().skip(1).map(|prefix| ReportItem {
-            name: PREFIX_ITEM.to_owned(),
+            name: ItemKind::Prefix.name().to_owned(),
             result: prefix.clone(),
             ..ReportItem::default()
         });
@@ -199,9 +176,9 @@ fn report(name: &str, status: &SetStatus, place: &Place) -> Report {
     }
     let (result, failed) = match &status.hook {
         HookStatus::None => return report,
-        _ if status.is_standby => (HookStatus::STANDBY.to_owned(), false),
-        HookStatus::Pending => (NOT_RUN.to_owned(), false),
-        HookStatus::Succeeded => (HookStatus::SUCCEEDED.to_owned(), false),
+        _ if status.is_standby => (ItemKind::HookNotNeeded.result(), false),
+        HookStatus::Pending => (ItemKind::HookNotRun.result(), false),
+        HookStatus::Succeeded => (ItemKind::HookSucceeded.result(), false),
         HookStatus::Failed {
             attempts,
             why,
@@ -212,7 +189,7 @@ fn report(name: &str, status: &SetStatus, place: &Place) -> Report {
         }
     };
     let hook = ReportItem {
-        name: "hook".to_owned(),
+        name: ItemKind::Hook.name().to_owned(),
         result,
         failed,
         ..ReportItem::default()
@@ -224,16 +201,16 @@ fn report(name: &str, status: &SetStatus, place: &Place) -> Report {
 fn app_items(app: &AppStatus) -> impl Iterator<Item = ReportItem> {
     let unproven = app
         .lacks_proof
-        .then(|| item(UNPROVEN_ITEM, "no files are proven"));
+        .then(|| item(ItemKind::Unproven, "no files are proven"));
     let saving = app
         .has_pending_save
-        .then(|| item(SAVING_ITEM, "a save waits to be published"));
+        .then(|| item(ItemKind::Saving, "a save waits to be published"));
     let since_epoch = app
         .conflict_at
         .and_then(|at| at.duration_since(UNIX_EPOCH).ok());
-    let conflict = since_epoch.map(|time| item(CONFLICT_ITEM, &time.as_millis().to_string()));
+    let conflict = since_epoch.map(|time| item(ItemKind::Conflict, &time.as_millis().to_string()));
     [
-        Some(item(LOADED_ITEM, app.loaded.as_str())),
+        Some(item(ItemKind::Loaded, app.loaded.as_str())),
         unproven,
         saving,
         conflict,
@@ -242,27 +219,18 @@ fn app_items(app: &AppStatus) -> impl Iterator<Item = ReportItem> {
     .flatten()
 }
 
-fn item(name: &str, result: &str) -> ReportItem {
+fn item(kind: ItemKind<'_>, result: &str) -> ReportItem {
     ReportItem {
-        name: name.to_owned(),
         result: result.to_owned(),
-        ..ReportItem::default()
-    }
-}
-
-/// Says that the agent supports rollouts.
-pub(crate) fn rollout_item() -> ReportItem {
-    ReportItem {
-        name: Rollout::ITEM.to_owned(),
-        ..ReportItem::default()
+        ..kind.into()
     }
 }
 
 pub(crate) fn health_item(health: &ServiceHealth) -> ReportItem {
     ReportItem {
-        name: HEALTH_ITEM.to_owned(),
+        name: ItemKind::Health.name().to_owned(),
         result: match health {
-            ServiceHealth::Unchecked => UNCHECKED.to_owned(),
+            ServiceHealth::Unchecked => ItemKind::HealthUnchecked.result(),
             ServiceHealth::Healthy => "healthy".to_owned(),
             ServiceHealth::Unhealthy(why) | ServiceHealth::WasUnhealthy(why) => {
                 format!("unhealthy: {why}")
@@ -289,7 +257,7 @@ fn certificate_item(installed: &CertificateSummary) -> ReportItem {
         "valid until"
     };
     ReportItem {
-        name: "certificate".to_owned(),
+        name: ItemKind::Certificate.name().to_owned(),
         digest: hex::decode(&installed.fingerprint).unwrap_or_default(),
         result: format!("{}, {verb} {}", installed.subject, installed.expiry_date()),
         failed: is_expired,

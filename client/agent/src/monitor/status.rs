@@ -111,13 +111,6 @@ pub(crate) enum HookStatus {
     },
 }
 
-impl HookStatus {
-    /// How a success is reported to the fleet.
-    pub(crate) const SUCCEEDED: &str = "succeeded";
-    /// What a standby reports instead.
-    pub(crate) const STANDBY: &str = holdfast_model::rollout::STANDBY;
-}
-
 impl Statuses {
     pub(crate) fn new() -> Self {
         Self {

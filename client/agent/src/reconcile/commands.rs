@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 
 use holdfast_client::{Report, ReportState};
+use holdfast_model::report::ItemKind;
 use holdfast_plan::set::{Outcome, Task};
 use parking_lot::Mutex;
 use tokio::{sync::OwnedMutexGuard, time::timeout};
@@ -19,7 +20,6 @@ use crate::{
     certificate::CertificateSummary,
     error::chain,
     install::{self, Installed},
-    monitor::FALLBACK_ITEM,
     settings::SetSettings,
 };
 
@@ -214,7 +214,7 @@ impl Commands {
             report.subject.set_name() == Some(self.context.settings.name.as_str())
                 && report.state == ReportState::Rejected
                 && values.has_change_of(report.revision.saturating_add(1)..=report.offered)
-                && report.items.iter().any(|item| item.name == FALLBACK_ITEM)
+                && ItemKind::Fallback.is_in(&report.items)
         };
         matches!(reports, Ok(Ok(entries)) if entries.iter().any(|entry| rejects(&entry.report)))
     }

@@ -5,14 +5,14 @@
 use std::path::{Path, PathBuf};
 
 use holdfast_client::{
-    Key, Report, ReportItem, Secret, Subject,
+    Key, Report, Secret, Subject,
     certificates::{
         CertificateChain, CertificateName, CertificatePart, KeyedCertificate, keystore,
     },
     default_instance, guarded_fs,
     last_good::{HeldKey, HeldKeys, KeyMarks},
 };
-use holdfast_model::{certificate::DECRYPTS_ITEM, lost_key::KeyId};
+use holdfast_model::{lost_key::KeyId, report::ItemKind};
 use holdfast_os::{Access, Owner};
 
 use super::Context;
@@ -114,10 +114,7 @@ impl HeldVersions {
                 .client()
                 .reporter(default_instance(place.node_name()));
             let mut report = Report::applied(subject, 0);
-            report.items.push(ReportItem {
-                name: DECRYPTS_ITEM.to_owned(),
-                ..ReportItem::default()
-            });
+            report.items.push(ItemKind::Decrypts.into());
             reporter.announce(report).await;
         }
     }

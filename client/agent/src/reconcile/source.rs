@@ -10,7 +10,7 @@ use holdfast_app::{Definition, Scope};
 use holdfast_client::{
     FleetEntry, ReadError, ReportState, certificates::CertificatePart, default_instance, limits,
 };
-use holdfast_model::record::Violation;
+use holdfast_model::{record::Violation, report::ItemKind};
 use holdfast_plan::set::{self, Files, Offer, Peer, Turns};
 use tokio_util::sync::CancellationToken;
 
@@ -23,7 +23,6 @@ use crate::{
     certificate::CertificateSummary,
     error::chain,
     install::{self, DesiredSet, Installed, Record},
-    monitor::HookStatus,
     settings::Layout,
     values::{Extent, Feed, TemplateReader, Templates, Values},
 };
@@ -254,7 +253,7 @@ impl Source {
             return self.keys.note();
         };
         let is_other = self.other_definition.is_some();
-        is_other.then(|| holdfast_app::other_definition_note(&app.name))
+        is_other.then(|| ItemKind::OtherDefinition(&app.name).result())
     }
 
     /// `layout` replaces that of the settings.
@@ -375,19 +374,15 @@ impl Source {
 
 fn peer(entry: &FleetEntry, next: &CertificateSummary) -> Peer {
     let items = &entry.report.items;
-    let is_installed = items
-        .iter()
-        .any(|item| item.name == "certificate" && hex::encode(&item.digest) == next.fingerprint);
-    let has_hook = |result: &str| {
-        items
-            .iter()
-            .any(|item| item.name == "hook" && item.result == result)
-    };
+    let is_installed = items.iter().any(|item| {
+        ItemKind::Certificate.matches(item) && hex::encode(&item.digest) == next.fingerprint
+    });
+
     let is_applied = entry.report.state == ReportState::Applied;
     Peer {
         instance: entry.instance.clone(),
-        has_succeeded: is_installed && is_applied && has_hook(HookStatus::SUCCEEDED),
-        is_spare: has_hook(HookStatus::STANDBY),
+        has_succeeded: is_installed && is_applied && ItemKind::HookSucceeded.is_in(items),
+        is_spare: ItemKind::HookNotNeeded.is_in(items),
     }
 }
 

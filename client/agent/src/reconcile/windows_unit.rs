@@ -10,7 +10,7 @@ use std::{
 };
 
 use holdfast_client::{FleetEntry, Report, Standing, default_instance};
-use holdfast_model::rollout::{HEALTH_ITEM, UNCHECKED};
+use holdfast_model::report::ItemKind;
 use holdfast_os::{Marker, services::Service};
 use holdfast_plan::set::{Outcome, Shared, StepBack, Unit, UnitKind};
 use tokio::{task::spawn_blocking, time::sleep};
@@ -22,7 +22,6 @@ use super::{
 };
 use crate::{
     error::chain,
-    monitor::{FAILED_ITEM, HookStatus, PROOF_ITEM, PROVEN_ITEM, SECOND_STEP, UNCONFIRMED},
     settings::{HookSettings, SetSettings},
 };
 
@@ -170,13 +169,13 @@ pub(super) async fn shared(context: &Context, unit: &Unit) -> Option<Shared> {
     let proofs = working.filter_map(|it| {
         Some((
             proven_revision(it)?,
-            result(&it.report, PROOF_ITEM).is_some(),
+            ItemKind::Proof.is_in(&it.report.items),
         ))
     });
     let (proven, is_proven_by_start) = proofs.max().unwrap_or_default();
     // Until a node has gone back, its revision is the failed one. What works on another node gets another chance.
     let has_failed =
-        |it: &&Report| it.revision.max(running) < it.offered && result(it, FAILED_ITEM).is_some();
+        |it: &&Report| it.revision.max(running) < it.offered && ItemKind::Failed.is_in(&it.items);
     let failed = entries
         .iter()
         .map(|it| &it.report)
@@ -187,9 +186,9 @@ pub(super) async fn shared(context: &Context, unit: &Unit) -> Option<Shared> {
         is_proven_by_start,
         templates: None,
         running: failed.map_or(running, |it| it.revision),
-        step_back: match failed.and_then(|it| result(it, FAILED_ITEM)) {
-            Some(UNCONFIRMED) => StepBack::Unconfirmed,
-            Some(SECOND_STEP) => StepBack::Second,
+        step_back: match failed.and_then(|it| ItemKind::Failed.find(&it.items)) {
+            Some(item) if ItemKind::FailedOnce.matches(item) => StepBack::Unconfirmed,
+            Some(item) if ItemKind::FailedTwoSteps.matches(item) => StepBack::Second,
             _ => StepBack::First,
         },
         rejected: failed.map_or(0, |it| it.offered),
@@ -229,15 +228,15 @@ impl Tracker {
 
 /// Whether a service runs with the reported files, and has passed its checks.
 fn is_working(report: &Report) -> bool {
-    result(report, "hook") == Some(HookStatus::SUCCEEDED)
-        && result(report, HEALTH_ITEM) != Some(UNCHECKED)
+    ItemKind::HookSucceeded.is_in(&report.items)
+        && !ItemKind::HealthUnchecked.is_in(&report.items)
         && !report.items.iter().any(|it| it.failed)
 }
 
 /// For an agent of an earlier release, these are the files that have worked for a moment.
 fn proven_revision(entry: &FleetEntry) -> Option<u64> {
-    if let Some(revision) = result(&entry.report, PROVEN_ITEM) {
-        return revision.parse().ok();
+    if let Some(proven) = ItemKind::Proven.find(&entry.report.items) {
+        return proven.result.parse().ok();
     }
     let unchanged = Duration::from_millis(
         entry
@@ -246,10 +245,6 @@ fn proven_revision(entry: &FleetEntry) -> Option<u64> {
             .saturating_sub(entry.since.as_millis()),
     );
     (unchanged + entry.heard >= RELEASED_PROOF_TIME).then_some(entry.report.revision)
-}
-
-fn result<'a>(report: &'a Report, item: &str) -> Option<&'a str> {
-    Some(&report.items.iter().find(|it| it.name == item)?.result)
 }
 
 async fn control<T: Send + 'static>(

@@ -7,6 +7,7 @@ use std::{
 };
 
 use holdfast_app::{AppSettings, Scope};
+use holdfast_model::report::CERTIFICATE_SET;
 use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
 
 use super::{
@@ -126,7 +127,7 @@ impl SetSettings {
 
     /// The name of its table in messages about the settings.
     pub(crate) fn table(&self) -> String {
-        match self.name.0.strip_prefix(CERTIFICATE) {
+        match self.name.0.strip_prefix(CERTIFICATE_SET) {
             Some(name) => format!("certificate[{name}]"),
             None => format!("set[{}]", self.name),
         }
@@ -277,7 +278,7 @@ impl SetSettings {
 impl SetName {
     /// The name of a certificate's set. No set in the settings can have it.
     pub(super) fn of_certificate(name: &str) -> Self {
-        Self(format!("{CERTIFICATE}{name}"))
+        Self(format!("{CERTIFICATE_SET}{name}"))
     }
 
     pub(crate) fn as_str(&self) -> &str {
@@ -313,8 +314,6 @@ impl<'de> Deserialize<'de> for SetName {
     }
 }
 
-/// What the names of certificates' sets begin with.
-const CERTIFICATE: &str = "certificate:";
 const MAX_NAME_BYTES: usize = 64;
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 

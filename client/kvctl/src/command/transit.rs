@@ -11,7 +11,8 @@ use holdfast_client::{
 };
 use holdfast_model::{
     key_life::{Holder, Version},
-    transit::{DECRYPTED_ITEM, parse_version},
+    report::ItemKind,
+    transit::parse_version,
 };
 use serde_json::{Value as Json, json};
 
@@ -217,7 +218,7 @@ async fn retire(
             .report
             .items
             .iter()
-            .filter(|item| item.name == DECRYPTED_ITEM);
+            .filter(|item| ItemKind::Decrypted.matches(*item));
         let uses =
             uses.filter(|item| version.is_none_or(|version| item.digest == version.to_be_bytes()));
         if let Some(day) = uses.map(|item| &item.result).max() {

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use holdfast_model::{key_life::MEMORY_ITEM, lost_key::KeyId, transit::DECRYPTED_ITEM};
+use holdfast_model::{lost_key::KeyId, report::ItemKind};
 use holdfast_seal::transit::digest;
 
 use super::{KeyVersions, TransitName, key::Uses};
@@ -105,14 +105,16 @@ impl Follower {
         report.age = Some(mirror.age()).filter(|age| *age != Duration::MAX);
         report.offline = mirror.origin() == Origin::Disk;
         let item = |(version, day): (&u32, &jiff::civil::Date)| ReportItem {
-            name: DECRYPTED_ITEM.to_owned(),
+            name: ItemKind::Decrypted.name().to_owned(),
             digest: version.to_be_bytes().into(),
             result: day.to_string(),
             failed: false,
         };
-        report
-            .items
-            .extend(self.kept.is_none().then(|| ReportItem::named(MEMORY_ITEM)));
+        report.items.extend(
+            self.kept
+                .is_none()
+                .then(|| ReportItem::from(ItemKind::MemoryOnly)),
+        );
         report.items.extend(self.uses.lock().iter().map(item));
         report
     }

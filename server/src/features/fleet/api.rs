@@ -19,10 +19,7 @@ use holdfast_kernel::{
     context::{NodeContext, deadline},
     status::invalid,
 };
-use holdfast_model::{
-    certificate::{CertificateName, ENCRYPTS_ITEM},
-    finding::AGENTS,
-};
+use holdfast_model::{certificate::CertificateName, finding::AGENTS, report::ItemKind};
 use holdfast_proto::{
     KeyRange, Timestamp, limits,
     log::v1::{self as log, reply},
@@ -259,10 +256,12 @@ fn chosen(state: &State, request: &v1::FleetForgetRequest, now: Timestamp) -> Ve
     // Its report keeps a key from being retired, so only a request for all reports about its certificate ends it.
     let names_encryptors =
         request.set.is_none() && request.prefix.len() > CertificateName::PREFIX.len();
-    let encrypts = |items: &[v1::FleetItem]| items.iter().any(|it| it.name == ENCRYPTS_ITEM);
+
     let meant = reports
         .filter(|(key, reported)| {
-            names_encryptors || !key.set.is_empty() || !encrypts(reported.report.items())
+            names_encryptors
+                || !key.set.is_empty()
+                || !ItemKind::Encrypts.is_in(reported.report.items())
         })
         .filter(|(key, reported)| is_meant(key) && (!request.stale || reported.is_stale(now)));
     meant.map(|(key, _)| key.clone()).collect()

@@ -11,9 +11,9 @@ use holdfast_kernel::{
 use holdfast_model::{
     app::AppName,
     certificate::{self, CertificateName, CertificatePart},
-    condition::SEARCH_ITEM,
     escrow,
     finding::Severity::{Critical, Warning},
+    report::ItemKind,
 };
 use holdfast_proto::{Key, KeyRange, Timestamp, v1};
 
@@ -162,7 +162,7 @@ fn is_searching(report: &v1::FleetReport) -> bool {
     report
         .items
         .iter()
-        .any(|item| item.name == SEARCH_ITEM && !item.result.is_empty())
+        .any(|item| ItemKind::Search.matches(item) && !item.result.is_empty())
 }
 
 /// The ids and descriptions of what is wrong with one instance.
@@ -197,7 +197,7 @@ fn problems(report: &v1::FleetReport, due: u64) -> Vec<(&'static str, String)> {
     }
     for item in report.items.iter().filter(|item| item.failed) {
         problems.push(match item.name.as_str() {
-            "hook" => (
+            _ if ItemKind::Hook.matches(item) => (
                 HOOK_FAILED,
                 format!(
                     "has a failing hook with revision {}: {}",

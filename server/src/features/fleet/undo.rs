@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use holdfast_core::{AtRevision, State};
 use holdfast_kernel::api::rollback::of_stored_key;
-use holdfast_model::rollout::PREFIX_ITEM;
+use holdfast_model::report::ItemKind;
 use holdfast_proto::{KeyRange, Revision, ValueKind, v1};
 
 /// Collects the rejections of one pass over the reports.
@@ -46,7 +46,10 @@ impl<'a> Undos<'a> {
         if report.state() != v1::FleetState::Rejected || report.offered == 0 {
             return report.offered;
         }
-        let further = report.items.iter().filter(|item| item.name == PREFIX_ITEM);
+        let further = report
+            .items
+            .iter()
+            .filter(|item| ItemKind::Prefix.matches(*item));
         let further = further.map(|item| Bytes::from(item.result.clone()));
         let rejections = further.chain([report.prefix.clone()]).filter_map(|prefix| {
             let changes = self

@@ -3,15 +3,7 @@
 use holdfast_proto::{Timestamp, v1};
 
 use super::{Concern, Condition, Facts, SETTLE_MS, advice};
-use crate::{
-    finding::Severity,
-    rollout::{HEALTH_ITEM, NOT_RUN, STANDBY, UNCHECKED},
-};
-
-/// The name of the item in the last report of an agent that stops. With failover, the end of its lease says that.
-pub const STOPPED_ITEM: &str = "stopped";
-/// The name of the item in a report that says "rejected" while a search has yet to decide that.
-pub const SEARCH_ITEM: &str = "search";
+use crate::{finding::Severity, report::ItemKind};
 
 /// A node that has attached an app.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,15 +36,17 @@ pub enum NodeState {
 impl NodeState {
     /// By the items of a current report.
     pub fn of(items: &[v1::FleetItem]) -> Self {
-        let says = |result: &str| items.iter().any(|item| item.result == result);
-        let mut health = items.iter().filter(|item| item.name == HEALTH_ITEM);
+        let says = |kind: ItemKind<'_>| kind.is_in(items);
+        let mut health = items.iter().filter(|item| ItemKind::Health.matches(*item));
         match health.find(|item| item.failed) {
-            _ if items.iter().any(|item| item.name == STOPPED_ITEM) => Self::Silent,
-            _ if says(STANDBY) => Self::Spare,
+            _ if says(ItemKind::Stopped) => Self::Silent,
+            _ if says(ItemKind::HookNotNeeded) => Self::Spare,
             Some(item) => Self::Fails(item.result.clone()),
-            None if says(UNCHECKED) || says(NOT_RUN) => Self::Unchecked,
+            None if says(ItemKind::HealthUnchecked) || says(ItemKind::HookNotRun) => {
+                Self::Unchecked
+            }
             // An app reports its hook as soon as it has files.
-            None if items.iter().all(|item| item.name != "hook") => Self::Unchecked,
+            None if !says(ItemKind::Hook) => Self::Unchecked,
             None => Self::Works,
         }
     }

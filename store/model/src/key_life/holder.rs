@@ -1,15 +1,11 @@
 //! What the report of a service or an agent says about its versions of a key.
 
-use holdfast_proto::v1::{FleetItem, FleetReport};
+use holdfast_proto::v1::FleetReport;
 
 use crate::{
-    certificate::{DECRYPTS_ITEM, ENCRYPTS_ITEM},
-    rollout::NOT_RUN,
+    report::{CERTIFICATE_SET, ItemKind},
     transit,
 };
-
-/// The item in the report of a process that has its keys only in memory.
-pub const MEMORY_ITEM: &str = "memory-only";
 
 /// A version as reports refer to it.
 #[derive(Clone, Copy, Debug, Default)]
@@ -35,13 +31,13 @@ impl Holder {
     /// Whether a waiting version must not encrypt yet. A stopped holder counts, because it may start while no server answers.
     /// Without a cache it cannot. A revoked one never gets the version, and its thief may know the present one.
     pub fn delays(&self, waiting: Version<'_>) -> bool {
-        let has_ended = self.is_silent && self.item(MEMORY_ITEM).is_some();
+        let has_ended = self.is_silent && self.says(ItemKind::MemoryOnly);
         !self.is_revoked && !has_ended && self.lacks(waiting)
     }
 
     /// The same for a version that has only decrypted so far, as in a rollback.
     pub fn delays_return(&self, kept: Version<'_>) -> bool {
-        let has_it = self.report.revision >= kept.since || self.names(INSTALLED_ITEM, kept);
+        let has_it = self.report.revision >= kept.since || self.names(ItemKind::Certificate, kept);
         !has_it && self.delays(kept)
     }
 
@@ -52,18 +48,19 @@ impl Holder {
             !self.is_revoked && self.lacks(in_use)
         } else if self.is_agent() {
             // One that names no version may have stopped just after its first installation.
-            let hook = self.item(HOOK_ITEM);
-            let awaits_hook = hook.is_some_and(|hook| hook.failed || hook.result == NOT_RUN);
-            awaits_hook || !self.names(INSTALLED_ITEM, in_use)
+            let hook = ItemKind::Hook.find(&self.report.items);
+            let awaits_hook =
+                hook.is_some_and(|hook| hook.failed || ItemKind::HookNotRun.matches(hook));
+            awaits_hook || !self.names(ItemKind::Certificate, in_use)
         } else {
-            self.item(ENCRYPTS_ITEM).is_some() && !self.names(ENCRYPTS_ITEM, in_use)
+            self.says(ItemKind::Encrypts) && !self.names(ItemKind::Encrypts, in_use)
         }
     }
 
     /// Whether it decrypts with the key, but not with this version, which is the newest.
     pub fn lacks(&self, version: Version<'_>) -> bool {
-        if self.item(DECRYPTS_ITEM).is_some() {
-            !self.names(DECRYPTS_ITEM, version)
+        if self.says(ItemKind::Decrypts) {
+            !self.names(ItemKind::Decrypts, version)
         } else {
             let has_all_keys = self.report.set.is_empty() && self.report.prefix.ends_with(b"/");
             has_all_keys && self.report.revision < version.since
@@ -72,28 +69,23 @@ impl Holder {
 
     /// Whether it installs the certificate as files.
     pub fn is_agent(&self) -> bool {
-        self.report.set.starts_with(AGENT_SET)
+        self.report.set.starts_with(CERTIFICATE_SET)
     }
 
-    fn names(&self, name: &str, version: Version<'_>) -> bool {
+    fn names(&self, kind: ItemKind<'_>, version: Version<'_>) -> bool {
         let mut items = self.report.items.iter();
-        items.any(|item| item.name == name && item.digest == version.fingerprint)
+        items.any(|item| kind.matches(item) && item.digest == version.fingerprint)
     }
 
-    fn item(&self, name: &str) -> Option<&FleetItem> {
-        self.report.items.iter().find(|item| item.name == name)
+    fn says(&self, kind: ItemKind<'_>) -> bool {
+        kind.is_in(&self.report.items)
     }
 }
 
-/// How the name of a set begins with which an agent installs a certificate.
-const AGENT_SET: &str = "certificate:";
-/// The items whose digests are the fingerprints of an agent's installed certificate, or of a service's versions.
-const INSTALLED_ITEM: &str = "certificate";
-/// The item that tells whether an agent's service has loaded the installed certificate.
-const HOOK_ITEM: &str = "hook";
-
 #[cfg(test)]
 mod tests {
+    use holdfast_proto::v1::FleetItem;
+
     use super::*;
 
     #[test]
@@ -103,15 +95,15 @@ mod tests {
             ..Version::default()
         };
         for (item, is_silent, delays) in [
-            (MEMORY_ITEM, true, false),
-            (MEMORY_ITEM, false, true),
-            (transit::DECRYPTED_ITEM, true, true),
+            (ItemKind::MemoryOnly, true, false),
+            (ItemKind::MemoryOnly, false, true),
+            (ItemKind::Decrypted, true, true),
         ] {
             let report = FleetReport {
                 prefix: "holdfast/transit/data/".into(),
                 revision: 1,
                 items: vec![FleetItem {
-                    name: item.to_owned(),
+                    name: item.name().to_owned(),
                     ..FleetItem::default()
                 }],
                 ..FleetReport::default()

@@ -3,7 +3,7 @@
 use std::{fs, process::Command};
 
 use holdfast_client::{Client, certificates::StoredCertificate};
-use holdfast_model::rollout::NOT_RUN;
+
 use holdfast_tests::harness::{Agent, cluster::succeed, program, wait};
 
 use super::{agent, cluster, kvctl, page};
@@ -57,7 +57,7 @@ async fn until_installed(client: &Client, is_loaded: bool) {
         let items = &fleet.entries.first()?.report.items;
         let item = |name| items.iter().find(|item| item.name == name);
         let is_installed = hex::encode(&item("certificate")?.digest) == in_use;
-        let hook = item("hook").filter(|it| it.result != NOT_RUN)?;
+        let hook = item("hook").filter(|it| it.result != "not run yet")?;
         (is_installed && hook.failed != is_loaded).then_some(())
     });
     reported.await.unwrap();

@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use holdfast_app::{App, Attachment, other_definition_note};
+use holdfast_app::{App, Attachment};
 use holdfast_client::{FleetEntry, ReportState};
-use holdfast_model::{rollout::NOT_RUN, service::Phase};
+use holdfast_model::{report::ItemKind, service::Phase};
 
 use super::units;
 use crate::{error::CommandError, session::Session};
@@ -23,9 +23,9 @@ pub(super) async fn until_installed(
             it.report.node.as_ref() == Some(&attachment.node) && it.heard_at >= began
         };
         // The earlier agent may have reported once more, and the new one begins with its cache.
-        let outdated = other_definition_note(name);
+
         let is_of_earlier_agent = |item: &holdfast_client::ReportItem| {
-            item.result == outdated || item.name == holdfast_model::condition::STOPPED_ITEM
+            ItemKind::OtherDefinition(name).matches(item) || ItemKind::Stopped.matches(item)
         };
         let is_current = |it: &&FleetEntry| {
             let is_behind =
@@ -37,8 +37,8 @@ pub(super) async fn until_installed(
             let failed = report
                 .items
                 .iter()
-                .find(|item| item.failed || item.result == NOT_RUN);
-            match failed.filter(|item| item.name == "hook") {
+                .find(|item| item.failed || ItemKind::HookNotRun.matches(*item));
+            match failed.filter(|item| ItemKind::Hook.matches(*item)) {
                 Some(item) => problem.clone_from(&item.result),
                 None if report.state == ReportState::Applied && report.revision > 0 => {
                     let Some(certificates) = app.certificate_reports().await else {

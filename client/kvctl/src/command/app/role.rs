@@ -28,7 +28,7 @@ pub(super) async fn update(app: &App) -> Result<(), CommandError> {
     let present = rules(app).await?.unwrap_or_default();
     let definition = app.definition().await?;
     let nodes = app.nodes().await?;
-    let is_settled = nodes.iter().all(|it| it.has_stored_definition(app.name()));
+    let is_settled = nodes.iter().all(holdfast_app::Node::has_stored_definition);
 
     let mut wanted = definition.rules(app.name());
     for rule in present.iter().filter(|_| !is_settled) {

@@ -7,7 +7,7 @@ use holdfast_client::{
         StoredCertificate,
     },
 };
-use holdfast_model::certificate::ENCRYPTS_ITEM;
+use holdfast_model::report::ItemKind;
 use serde_json::json;
 
 use super::{missing, parse_fingerprint, parse_name};
@@ -208,8 +208,8 @@ async fn uses(
     let fleet = client.fleet().list(name.prefix()).await?;
     let uses = fleet.entries.iter().filter_map(|entry| {
         let mut items = entry.report.items.iter();
-        let used =
-            items.find(|item| item.name == "decrypted" && hex::encode(&item.digest) == id)?;
+        let used = items
+            .find(|item| ItemKind::Decrypted.matches(*item) && hex::encode(&item.digest) == id)?;
         let service = format!("{} on {}", entry.identity, entry.instance);
         Some((service, used.result.clone()))
     });
@@ -227,7 +227,7 @@ impl Destroy {
         // Whoever may destroy a certificate need not be allowed to see its reports.
         let fleet = client.fleet().list(self.name.prefix()).await;
         for entry in fleet.iter().flat_map(|it| &it.entries) {
-            if entry.report.items.iter().any(|it| it.name == ENCRYPTS_ITEM) {
+            if ItemKind::Encrypts.is_in(&entry.report.items) {
                 session.output.warn(format_args!(
                     "{} of {} encrypts with it. If that service is stopped, delete its cache; otherwise it can start without servers, and encrypt data that nobody can decrypt",
                     entry.instance, entry.identity

@@ -6,8 +6,8 @@ use holdfast_client::{
 };
 use holdfast_model::{
     advice::{forget_command, quoted},
-    certificate::ENCRYPTS_ITEM,
     key_life::Version,
+    report::ItemKind,
 };
 use serde_json::{Value as Json, json};
 
@@ -110,9 +110,10 @@ pub(crate) struct Installed {
 
 impl Installed {
     pub(crate) fn of(entry: &FleetEntry, stored: &StoredCertificate) -> Self {
-        let item = |name| entry.report.items.iter().find(|item| item.name == name);
-        let result = |name| item(name).map_or_else(String::new, |item| item.result.clone());
-        let sha256 = item("certificate").map(|item| hex::encode(&item.digest));
+        let item = |kind: ItemKind<'_>| kind.find(&entry.report.items);
+        let result =
+            |kind: ItemKind<'_>| item(kind).map_or_else(String::new, |item| item.result.clone());
+        let sha256 = item(ItemKind::Certificate).map(|item| hex::encode(&item.digest));
         let node = entry.report.node.clone();
         let lacks_next = lacks_next(entry, stored);
         let mut problem = entry.report.detail.clone();
@@ -120,8 +121,8 @@ impl Installed {
             let separator = if problem.is_empty() { "" } else { "; " };
             problem = format!("it lacks the next version{separator}{problem}");
         }
-        let mut certificate = result("certificate");
-        if item(ENCRYPTS_ITEM).is_some() {
+        let mut certificate = result(ItemKind::Certificate);
+        if item(ItemKind::Encrypts).is_some() {
             certificate.push_str(" (encrypts)");
         }
         Self {
@@ -136,8 +137,8 @@ impl Installed {
             identity: entry.identity.clone(),
             sha256,
             certificate,
-            hook: result("hook"),
-            served: result("served"),
+            hook: result(ItemKind::Hook),
+            served: result(ItemKind::Served),
             heard: format!("{} ago", duration::show(entry.heard)),
             problem,
         }

@@ -7,6 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use holdfast_model::report::{Item, ItemKind};
 use holdfast_proto::{limits, v1};
 
 /// The subject of a report: the configuration under a prefix, or a file set generated from it.
@@ -112,12 +113,21 @@ impl Subject {
     }
 }
 
-impl ReportItem {
-    pub(crate) fn named(name: &str) -> Self {
+#[doc(hidden)]
+impl From<ItemKind<'_>> for ReportItem {
+    fn from(kind: ItemKind<'_>) -> Self {
         Self {
-            name: name.to_owned(),
+            name: kind.name().to_owned(),
+            result: kind.result(),
             ..Self::default()
         }
+    }
+}
+
+#[doc(hidden)]
+impl Item for ReportItem {
+    fn texts(&self) -> (&str, &str) {
+        (&self.name, &self.result)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use holdfast_model::{certificate::ENCRYPTS_ITEM, key_life::MEMORY_ITEM};
+use holdfast_model::report::ItemKind;
 
 use super::{LiveSource, Shared, Usage, Version};
 use crate::{
@@ -33,7 +33,7 @@ impl VersionReporter {
         let mut report = Report::applied(self.subject.clone(), 0);
         match self.usage {
             Usage::Tls => return None,
-            Usage::Encrypts => report.items.push(ReportItem::named(ENCRYPTS_ITEM)),
+            Usage::Encrypts => report.items.push(ItemKind::Encrypts.into()),
             Usage::Decrypts => {}
         }
         Some((self.reporter.clone(), report))
@@ -90,7 +90,7 @@ impl VersionReporter {
                 older.failed = false;
             }
             if kept.is_none() {
-                report.items.insert(0, ReportItem::named(MEMORY_ITEM));
+                report.items.insert(0, ItemKind::MemoryOnly.into());
             }
         }
         report
@@ -108,7 +108,7 @@ fn certificate_item(certificate: &CertificateInfo) -> ReportItem {
         "valid until"
     };
     ReportItem {
-        name: "certificate".to_owned(),
+        name: ItemKind::Certificate.name().to_owned(),
         digest: bytes(&certificate.fingerprint),
         result: format!("{}, {verb} {expires}", certificate.subject),
         failed: is_expired,
@@ -120,7 +120,7 @@ fn encrypts_item<T>(in_use: &Version<T>, kept: Option<&KeptMirror>) -> Option<Re
     let certificate = in_use.certificates.first()?;
     let is_saved = kept.is_none_or(|it| it.cache_status().revision >= in_use.revision.get());
     Some(ReportItem {
-        name: ENCRYPTS_ITEM.to_owned(),
+        name: ItemKind::Encrypts.name().to_owned(),
         digest: if is_saved {
             bytes(&certificate.fingerprint)
         } else {
@@ -132,7 +132,7 @@ fn encrypts_item<T>(in_use: &Version<T>, kept: Option<&KeptMirror>) -> Option<Re
 
 fn use_item((fingerprint, date): (&String, &String)) -> ReportItem {
     ReportItem {
-        name: "decrypted".to_owned(),
+        name: ItemKind::Decrypted.name().to_owned(),
         digest: bytes(fingerprint),
         result: date.clone(),
         failed: false,

@@ -1,6 +1,6 @@
 //! The health that a service reports, and whether it has checked it with the values of a rollout.
 
-use holdfast_model::rollout::{HEALTH_ITEM, UNCHECKED};
+use holdfast_model::report::ItemKind;
 
 use crate::ReportItem;
 
@@ -45,7 +45,7 @@ impl Health {
     /// An earlier failure is still reported, together with the mark that makes a rollout wait.
     pub(super) fn items(&self) -> Vec<ReportItem> {
         let item = |result: String, failed| ReportItem {
-            name: HEALTH_ITEM.to_owned(),
+            name: ItemKind::Health.name().to_owned(),
             result,
             failed,
             ..ReportItem::default()
@@ -57,7 +57,7 @@ impl Health {
         });
         latest
             .into_iter()
-            .chain(is_unchecked.then(|| item(UNCHECKED.to_owned(), false)))
+            .chain(is_unchecked.then(|| ItemKind::HealthUnchecked.into()))
             .collect()
     }
 }
@@ -75,7 +75,7 @@ mod tests {
             health.record(Err("why".to_owned()));
             assert!(health.items().iter().any(|item| item.failed));
             assert_eq!(
-                health.items().iter().any(|item| item.result == UNCHECKED),
+                ItemKind::HealthUnchecked.is_in(&health.items()),
                 is_unchecked
             );
             health.record(Err("why".to_owned()));
@@ -90,7 +90,7 @@ mod tests {
             (0..earlier).for_each(|_| health.record(Ok(())));
             health.values_changed(true);
             for _ in 0..needed {
-                assert_eq!(health.items().last().unwrap().result, UNCHECKED);
+                assert_eq!(health.items().last().unwrap().result, "not checked yet");
                 health.record(Ok(()));
             }
             assert_eq!(health.items().last().unwrap().result, "healthy");

@@ -8,7 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use holdfast_core::{Report, State};
 use holdfast_model::{
     app::AppName,
-    rollout::{HEALTH_ITEM, NOT_RUN, Rollout, RolloutState, SILENT_MS, STANDBY, UNCHECKED},
+    report::ItemKind,
+    rollout::{Rollout, RolloutState, SILENT_MS},
 };
 use holdfast_proto::{KeyRange, v1::FleetState};
 
@@ -65,11 +66,7 @@ impl Instances {
         let asked_at = began_at.max(written_at(rollout.instances_key()));
         let reports = state.fleet().reports(rollout.prefix.as_bytes());
         let reports = Vec::from_iter(reports.filter(|(key, stored)| {
-            let takes_part = stored
-                .report
-                .items()
-                .iter()
-                .any(|item| item.name == Rollout::ITEM);
+            let takes_part = ItemKind::Rollouts.is_in(stored.report.items());
             key.prefix[..] == *rollout.prefix.as_bytes() && takes_part
         }));
         let answer_ms = rollout.wait_ms.max(MIN_ANSWER_MS);
@@ -81,12 +78,7 @@ impl Instances {
         let (mut awaits_report, mut standbys) = (false, BTreeSet::new());
         let (mut instances, mut overridden) = (BTreeMap::new(), BTreeMap::new());
         for (key, stored) in reports {
-            if stored
-                .report
-                .items()
-                .iter()
-                .any(|item| item.result == STANDBY)
-            {
+            if ItemKind::HookNotNeeded.is_in(stored.report.items()) {
                 standbys.insert(key.instance.to_string());
             }
             let silent_ms = now_ms.saturating_sub(stored.received_at.as_millis());
@@ -143,12 +135,10 @@ impl Instance {
             return Self::Pending(report.detail().to_owned());
         }
         let mut items = report.items().iter();
-        let is_unchecked = items
-            .clone()
-            .any(|item| item.name == HEALTH_ITEM && item.result == UNCHECKED);
-        let awaits_hook = items.clone().any(|item| item.result == NOT_RUN);
+        let is_unchecked = ItemKind::HealthUnchecked.is_in(report.items());
+        let awaits_hook = ItemKind::HookNotRun.is_in(report.items());
         // A failed check beside that mark was of earlier values.
-        match items.find(|item| item.failed && !(is_unchecked && item.name == HEALTH_ITEM)) {
+        match items.find(|item| item.failed && !(is_unchecked && ItemKind::Health.matches(*item))) {
             Some(item) if is_of_app(rollout) => {
                 Self::Fails(format!("failed with {news}: {}", item.result))
             }

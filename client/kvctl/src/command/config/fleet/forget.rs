@@ -3,7 +3,8 @@
 use holdfast_client::{Client, ForgetOptions, Standing};
 use holdfast_model::{
     advice::{forget_command, quoted},
-    certificate::{CertificateName, ENCRYPTS_ITEM},
+    certificate::CertificateName,
+    report::ItemKind,
 };
 use serde_json::json;
 
@@ -83,7 +84,7 @@ impl Forget {
             let is_meant = self.identity.iter().all(|it| *it == entry.identity)
                 && self.instance.iter().all(|it| *it == entry.instance)
                 && (!self.stale || entry.standing() == Standing::Stale);
-            if is_meant && entry.report.items.iter().any(|it| it.name == ENCRYPTS_ITEM) {
+            if is_meant && ItemKind::Encrypts.is_in(&entry.report.items) {
                 let prefix = String::from_utf8_lossy(entry.report.subject.prefix());
                 session.output.warn(format_args!(
                     "the report of {} stays, because it keeps an encryption key from being retired; if its cache is gone, run `{}`",

@@ -6,6 +6,7 @@ use holdfast_app::{App, AppName, Definition, Node};
 use holdfast_client::{Capability, FleetEntry};
 use holdfast_model::{
     condition::Assessment,
+    report::ItemKind,
     service::{Service, ServiceName},
 };
 use maud::{Markup, html};
@@ -203,11 +204,7 @@ async fn certificate(console: &Console, app: &App, definition: &Definition) -> M
         return Markup::default();
     };
     let installed = |entry: &FleetEntry| {
-        let item = entry
-            .report
-            .items
-            .iter()
-            .find(|it| it.name == "certificate");
+        let item = ItemKind::Certificate.find(&entry.report.items);
         let node = entry.report.node.clone().unwrap_or_default();
         [
             node,

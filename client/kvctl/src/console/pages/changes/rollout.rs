@@ -3,7 +3,10 @@
 use holdfast_client::{
     Capability, Entry, FleetEntry, Key, RangeOptions, Rollout, RolloutState, Standing,
 };
-use holdfast_model::rollout::{HEALTH_ITEM, record_key, staged_key};
+use holdfast_model::{
+    report::ItemKind,
+    rollout::{record_key, staged_key},
+};
 use maud::{Markup, html};
 
 use super::{NOT_READABLE, reveal_link};
@@ -166,11 +169,7 @@ fn progress(rollout: &Rollout, selected_at: u64, entry: &FleetEntry) -> Markup {
         _ if entry.report.revision < selected_at => (Tone::Warning, "changing"),
         _ => (Tone::Good, "new"),
     };
-    let health = entry
-        .report
-        .items
-        .iter()
-        .find(|item| item.name == HEALTH_ITEM);
+    let health = ItemKind::Health.find(&entry.report.items);
     html! {
         tr {
             td { (tone.badge(values)) }
