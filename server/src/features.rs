@@ -8,7 +8,7 @@ pub(crate) mod changes;
 mod conditions;
 pub(crate) mod escrow;
 mod fleet;
-mod holders;
+pub(crate) mod holders;
 mod lost_keys;
 pub(crate) mod recovery;
 mod services;
@@ -30,6 +30,7 @@ pub(crate) fn all(dir: &Arc<NodeDir>, audit: &audit::Settings) -> Vec<Box<dyn Fe
         Box::new(apps::Apps),
         Box::new(conditions::Conditions),
         Box::new(transit::Transit),
+        Box::new(holders::Holders),
         Box::new(lost_keys::LostKeys),
         Box::new(alerts::Alerts::default()),
         Box::new(escrow::Escrow::default()),

@@ -133,6 +133,7 @@ pub mod last_good {
         held_keys::{HeldKey, HeldKeys},
         key_marks::KeyMarks,
         last_good::{LastGood, Trial},
+        own_handles::OwnHandles,
     };
 }
 

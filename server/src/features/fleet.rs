@@ -19,6 +19,7 @@ use parking_lot::Mutex;
 use tonic::service::RoutesBuilder;
 
 use self::api::FleetService;
+pub(crate) use self::api::forgetting;
 
 /// The reports of services and agents.
 #[derive(Default)]

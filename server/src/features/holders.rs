@@ -1,8 +1,23 @@
 //! The [holders](Holder) of a named key or an encryption certificate, from the reports in the replicated state.
 
-use holdfast_core::{ReportKey, State};
+pub(crate) mod members;
+
+use std::sync::Arc;
+
+use holdfast_core::{ReportKey, State, access::EMBEDDED};
+use holdfast_kernel::{context::NodeContext, feature::Feature};
 use holdfast_model::key_life::Holder;
 use holdfast_proto::Timestamp;
+use tokio_util::task::TaskTracker;
+
+/// Ends the reports of holders that were members.
+pub(crate) struct Holders;
+
+impl Feature for Holders {
+    fn start(&self, context: &Arc<NodeContext>, tasks: &TaskTracker) {
+        tasks.spawn(members::forget_removed(context.clone()));
+    }
+}
 
 /// The first holder of the keys below a prefix that has a property.
 pub(crate) fn find(
@@ -17,9 +32,15 @@ pub(crate) fn find(
             report: stored.report.to_wire(),
             is_revoked: is_revoked(state, &key.identity),
             is_silent: stored.is_stale(now),
+            is_member: is_member(key),
         })
     })?;
     Some(key.clone())
+}
+
+/// Whether the holder is the member whose embedded client has reported.
+pub(crate) fn is_member(holder: &ReportKey) -> bool {
+    *holder.identity == *EMBEDDED
 }
 
 fn is_revoked(state: &State, identity: &str) -> bool {

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use holdfast_kernel::tasks::membership;
+use holdfast_client::last_good::ReplicaCaches;
+use holdfast_kernel::{dir::DirError, tasks::membership};
 
-use super::{IfRemoved, Node, Stopped};
+use super::{IfRemoved, Node, StartError, Stopped};
 
 impl Node {
     /// Stops the node: transfers leadership, completes pending requests, ends watches with a hint to use another node, and
@@ -121,7 +122,11 @@ impl Node {
             let fence = &self.context.fence;
             let released = membership::until_released(&self.context);
             fence.settled.run_until_cancelled(released).await;
-            fence.raised().await.to_string()
+            let why = fence.raised().await;
+            match &self.caches {
+                Some(caches) => caches.naming_marks(&why).await,
+                None => why.to_string(),
+            }
         })
     }
 
@@ -130,6 +135,26 @@ impl Node {
             Some(etcd) => etcd.serving.ended().await,
             None => std::future::pending().await,
         }
+    }
+}
+
+/// Adds the marked versions to the error of a start that has learned of a removal or a fence.
+pub(super) async fn naming_marks(error: StartError, caches: &ReplicaCaches) -> StartError {
+    match error {
+        StartError::Removed => {
+            let why = error.to_string();
+            let named = caches.naming_marks(&why).await;
+            if named == why {
+                error
+            } else {
+                StartError::RemovedWithKeys(named)
+            }
+        }
+        StartError::Dir(DirError::Fenced { path, why }) => {
+            let why = caches.naming_marks(&why).await;
+            DirError::Fenced { path, why }.into()
+        }
+        other => other,
     }
 }
 

@@ -57,6 +57,13 @@ impl InProcess for InProcessNode {
             node.api.gate.serve_at_once(RANGE, &self.caller, read)
         })?
     }
+
+    fn end(&self) -> Option<String> {
+        match self.node.with(|node| node.context.fence.reason()) {
+            Some(fenced) => fenced.map(|why| without_tools(&why)),
+            None => Some(format!("{STOPPED}; use the client of a running node")),
+        }
+    }
 }
 
 /// The client has no other node, and this one does not start again, so the code rules out another attempt.

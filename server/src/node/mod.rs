@@ -49,7 +49,7 @@ use self::{
     runtime::NodeRuntime,
     services::Serving,
 };
-use crate::features::{self, backup};
+use crate::features::{self, backup, holders};
 
 pub use self::health::Health;
 
@@ -115,6 +115,9 @@ pub enum StartError {
         "this replica was removed from its cluster; to join as a new member, empty its folder and start again"
     )]
     Removed,
+    /// The same, but the folder has versions of keys that data may need. The text names them.
+    #[error("{0}")]
+    RemovedWithKeys(String),
     /// The replica.
     #[error("the replica did not start")]
     Replica(#[from] holdfast_raft::StartError),
@@ -188,10 +191,22 @@ impl Node {
         let audit_settings = audit::Settings::load(dir.path())?;
         let generation = Generation::new(dir.generation()?);
         let instance = Instance::new(tls.clone(), generation.revision());
-        let survey = clones::check(&dir, &instance).await?;
-        if survey.is_removed && if_removed == IfRemoved::Fail {
-            return Err(StartError::Removed);
+        let caches = keys
+            .node()
+            .map(|key| ReplicaCaches::new(&dir.client_caches(), key.cache_key()));
+        if let Some(caches) = &caches {
+            caches.load_marks().await;
         }
+        let survey = match clones::check(&dir, &instance).await {
+            Ok(survey) if survey.is_removed && if_removed == IfRemoved::Fail => {
+                Err(StartError::Removed)
+            }
+            checked => checked,
+        };
+        let survey = match (survey, &caches) {
+            (Err(error), Some(caches)) => return Err(end::naming_marks(error, caches).await),
+            (survey, _) => survey?,
+        };
         let (listener, address) = bind(&configuration.listen).await?;
         let etcd = match &configuration.etcd {
             Some(listen) => Some(bind(listen).await?),
@@ -286,9 +301,9 @@ impl Node {
         tasks::start(&context, tls, &tasks);
         tasks.close();
         tracing::info!(node = %context.name, id = %context.id, %address, "the node is listening");
-        let cache_key = context.keys.node().map(|key| key.cache_key());
+
         let node = Self {
-            caches: cache_key.map(|key| ReplicaCaches::new(&dir.client_caches(), key)),
+            caches,
             handle,
             runtime: None,
             context,
@@ -303,6 +318,10 @@ impl Node {
         };
         if let Some(caches) = node.caches.clone() {
             tokio::spawn(caches.run(node.client()));
+            node.tasks.spawn(holders::members::keep_current(
+                node.context.clone(),
+                node.client(),
+            ));
         }
         Ok(node)
     }

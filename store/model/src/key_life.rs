@@ -9,6 +9,7 @@
 //! 6. **After a restore, new data gets new versions**: [`LastLoss`].
 
 mod holder;
+pub mod member;
 pub mod revival;
 
 pub use self::holder::{Holder, Version};

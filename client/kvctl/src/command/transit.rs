@@ -10,6 +10,7 @@ use holdfast_client::{
     transit::{KeyVersions, TransitClient, TransitName},
 };
 use holdfast_model::{
+    advice::forget_command,
     key_life::{Holder, Version},
     report::ItemKind,
     transit::parse_version,
@@ -183,10 +184,9 @@ async fn waiting(transit: &TransitClient, key: &KeyVersions) -> Option<String> {
     let name = &key.name;
     let holders = transit.holders(name).await.unwrap_or_default();
     Some(match behind(&holders, written, Holder::delays) {
-        Some(late) => format!(
-            "version {version} waits for {late}; start them, remove them with `kvctl fleet forget {} --identity IDENTITY`, or \
-             run `kvctl transit rotate {name} --now`",
-            name.prefix()
+        Some(Late { names, forget }) => format!(
+            "version {version} waits for {names}; start them, remove those that are gone for good with {forget}, or run \
+             `kvctl transit rotate {name} --now`"
         ),
         None => format!("version {version} waits for the leader to activate it"),
     })
@@ -203,14 +203,13 @@ async fn retire(
     let transit = client.transit();
     let (key, holders) = (transit.get(&name).await?, transit.holders(&name).await?);
     let is_older = version.is_some_and(|version| version < key.active);
-    if let Some(late) =
+    if let Some(Late { names, forget }) =
         behind(&holders, key.activated, Holder::may_encrypt_with_older).filter(|_| is_older)
     {
         return Err(CommandError::failed(format!(
-            "{late} may still encrypt with an older version than {}; nothing was retired. Start them, or remove them with \
-             `kvctl fleet forget {} --identity IDENTITY`",
-            key.active,
-            name.prefix()
+            "{names} may still encrypt with an older version than {}; nothing was retired. Start them, or remove those that are \
+             gone for good with {forget}",
+            key.active
         )));
     }
     for holder in &holders {
@@ -270,12 +269,19 @@ async fn announce_backup(
     undo::announce(session, client, &prefix, has_version).await
 }
 
+/// Holders that are behind.
+struct Late {
+    names: String,
+    /// The command that forgets the first of them.
+    forget: String,
+}
+
 /// The holders that have not reported this revision.
 fn behind(
     holders: &[FleetEntry],
     since: u64,
     is_late: fn(&Holder, Version<'_>) -> bool,
-) -> Option<String> {
+) -> Option<Late> {
     let version = Version {
         since,
         ..Version::default()
@@ -283,8 +289,20 @@ fn behind(
     let late = holders
         .iter()
         .filter(|entry| is_late(&holder(entry), version));
-    let late = Vec::from_iter(late.map(|it| format!("{} of {}", it.instance, it.identity)));
-    (!late.is_empty()).then(|| late.join(", "))
+    let late = Vec::from_iter(late);
+    let first = late.first()?;
+    let prefix = String::from_utf8_lossy(first.report.subject.prefix());
+    let command = forget_command(&prefix, &first.identity, &first.instance);
+    let names = late
+        .iter()
+        .map(|it| format!("{} of {}", it.instance, it.identity));
+    Some(Late {
+        names: Vec::from_iter(names).join(", "),
+        forget: match late.len() {
+            1 => format!("`{command}`"),
+            _ => format!("commands like `{command}`"),
+        },
+    })
 }
 
 fn state(key: &KeyVersions, version: u32) -> &'static str {

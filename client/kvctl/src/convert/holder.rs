@@ -22,6 +22,7 @@ pub(crate) fn holder(entry: &FleetEntry) -> Holder {
             ..v1::FleetReport::default()
         },
         is_revoked: false,
+        is_member: entry.identity == "client/embedded",
         is_silent: entry.heard.as_millis() >= limits::FLEET_STALE_MS.into(),
     }
 }

@@ -63,7 +63,7 @@ pub enum DecryptionError {
     /// There is no such certificate.
     #[error("there is no certificate {0}; issue or import one with the purpose encryption")]
     Missing(CertificateName),
-    /// During an outage, the cache folder could not note the version, so nothing was encrypted.
+    /// During an outage, the cache folder could not note the version, or the embedded replica has ended, so nothing was encrypted.
     #[error("{0}")]
     NotMarked(String),
 }

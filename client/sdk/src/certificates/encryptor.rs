@@ -121,6 +121,10 @@ impl CertificateEncryptor {
 
     /// A mirror that the cluster refuses may have a version whose private key is gone, so a server decides then.
     async fn current(&self) -> Result<Encryptor, DecryptionError> {
+        self.marks
+            .check_replica()
+            .await
+            .map_err(DecryptionError::NotMarked)?;
         let mirror = self.live.mirror();
         if mirror.is_reverted() || mirror.is_denied() {
             return self.certificates.encryptor(&self.name).await;

@@ -80,6 +80,8 @@ impl<T> CertificateLoader<T> {
 
     /// Names this process in the reports to the cluster, if several of the program run on one host. Default:
     /// [`default_instance`](crate::default_instance).
+    ///
+    /// The encryptors and decryptors of an embedded replica always report with the name of its member.
     pub fn instance(mut self, name: impl Into<String>) -> Self {
         self.source.instance = Some(name.into());
         self

@@ -44,7 +44,7 @@ use parking_lot::Mutex;
 use self::lock::Lock;
 pub(crate) use self::{
     location::CacheLocation,
-    replica::{Claim, EarlierStates, Gate, Reader, ReportShare},
+    replica::{Claim, EarlierStates, Gate, HolderShare, Reader, ReportShare},
     start::{ServerRequirements, StartError, StateSource},
     withdrawal::{REVIEW_INTERVAL, Review},
     writer::{CacheQueue, CacheWriter},

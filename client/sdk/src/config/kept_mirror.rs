@@ -6,8 +6,8 @@ use futures::future::BoxFuture;
 use tokio::{sync::watch, task::JoinSet};
 
 use crate::{
-    CacheError, CacheStatus, Client, Mirror, MirrorOptions, MirrorReveal, ReadError, Reason,
-    Report, Reporter, Secret, StartPolicy, WatchError,
+    CacheError, CacheStatus, Client, Consistency, KeyRange, Mirror, MirrorOptions, MirrorReveal,
+    RangeOptions, ReadError, Reason, Report, Reporter, Secret, StartPolicy, WatchError,
     config::{
         cache::{
             CacheLocation, CacheQueue, CacheWriter, CachedState, SavedState, ServerRequirements,
@@ -56,6 +56,7 @@ pub struct KeptMirrorBuilder {
     location: CacheLocation,
     start: StartPolicy,
     saves_every_state: bool,
+    follows_replica: bool,
     announcement: Option<(Reporter, Report)>,
 }
 
@@ -107,6 +108,7 @@ impl Client {
             },
             start: StartPolicy::default(),
             saves_every_state: true,
+            follows_replica: false,
             announcement: None,
         }
     }
@@ -146,6 +148,13 @@ impl KeptMirrorBuilder {
         self
     }
 
+    /// With the client of an embedded replica, never starts from a cache that is older than the replica. The member reports
+    /// the versions of keys that its replica has, also while nothing updates this cache.
+    pub(crate) fn following_replica(mut self) -> Self {
+        self.follows_replica = self.client.in_process().is_some();
+        self
+    }
+
     /// Sends this report before the first state is written, so that the cluster knows of each cache with an encryption key.
     pub(crate) fn announcing(mut self, announcement: Option<(Reporter, Report)>) -> Self {
         self.announcement = announcement;
@@ -165,8 +174,9 @@ impl KeptMirrorBuilder {
                 prefix,
                 options,
                 location,
-                start,
+                mut start,
                 saves_every_state,
+                follows_replica,
                 announcement,
             } = self;
             let cache = location.open(&client, &prefix).await;
@@ -183,7 +193,14 @@ impl KeptMirrorBuilder {
                 client: &client,
                 prefix: &prefix,
                 options: &options,
+                min_revision: 0,
             };
+            if follows_replica && start != StartPolicy::ServerOnly {
+                source.min_revision = replica_revision(&client, &prefix).await;
+                start = StartPolicy::ServerThenCache {
+                    wait: client.timeout(),
+                };
+            }
             let announcement = announcement.filter(|_| saved.is_err());
             let started = start.start(&mut source, &client, &cache, saved).await?;
             let Started { mirror, is_kept } = started;
@@ -286,6 +303,8 @@ struct MirrorSource<'a> {
     client: &'a Client,
     prefix: &'a str,
     options: &'a MirrorOptions,
+    /// An older cache is used only if the cluster has lost its history.
+    min_revision: u64,
 }
 
 struct Started {
@@ -320,6 +339,7 @@ impl StateSource for MirrorSource<'_> {
                 reason: reason @ Reason::Reverted,
                 message,
             })) => Some(WatchError::Refused { reason, message }),
+            Some(error) if saved.newest().view.revision() < self.min_revision => return Err(error),
             _ => None,
         };
         Ok(Started {
@@ -350,6 +370,19 @@ impl StartError for KeptMirrorError {
             other => other,
         }
     }
+}
+
+/// If the replica does not say, no cache is known to be as new.
+async fn replica_revision(client: &Client, prefix: &str) -> u64 {
+    let options = RangeOptions {
+        consistency: Consistency::Local,
+        count_only: true,
+        ..RangeOptions::default()
+    };
+    let page = client
+        .range(KeyRange::prefix(prefix.to_owned()), options)
+        .await;
+    page.map_or(u64::MAX, |page| page.revision)
 }
 
 /// Passes the last complete state to the cache writer, and if it `may_lack_secrets` also the newest one.

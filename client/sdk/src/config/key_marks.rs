@@ -17,7 +17,7 @@ use std::{
 };
 
 use futures::future::BoxFuture;
-use holdfast_model::lost_key::KeyId;
+use holdfast_model::{key_life::member::naming_marks, lost_key::KeyId};
 use holdfast_proto::v1;
 use holdfast_seal::transit::digest;
 
@@ -86,6 +86,14 @@ impl KeyMarks {
         })
     }
 
+    /// Fails if the client's replica has ended. The cluster may no longer wait for it, and would never learn of a mark.
+    pub(crate) async fn check_replica(&self) -> Result<(), String> {
+        let Some(why) = self.client.in_process().and_then(|node| node.end()) else {
+            return Ok(());
+        };
+        Err(naming_marks(&why, &self.all().await))
+    }
+
     /// Removes the mark of a version, if it has one.
     pub async fn clear(&self, id: &KeyId) {
         let mut marks = self.client.key_marks().lock().await;
@@ -109,15 +117,8 @@ impl KeyMarks {
             return Ok(());
         };
         let mut marks = self.client.key_marks().lock().await;
-        for file in on_disk(&self.client, folder, list).await? {
-            if let Some((id, reported)) = parse(&self.prefix, &file) {
-                let files = BTreeSet::new();
-                let mark = marks.entry(id).or_insert(Mark { reported, files });
-                if mark.files.insert(file) {
-                    mark.reported = mark.reported.min(reported);
-                }
-            }
-        }
+        let files = on_disk(&self.client, folder, list).await?;
+        take_in(&mut marks, &self.prefix, &files);
         Ok(())
     }
 
@@ -178,6 +179,23 @@ impl Mark {
     }
 }
 
+/// Adds the marks of the key with this prefix among the files of a folder.
+pub(super) fn take_in(marks: &mut BTreeMap<KeyId, Mark>, prefix: &str, files: &[PathBuf]) {
+    for file in files {
+        if let Some((id, reported)) = parse(prefix, file) {
+            let files = BTreeSet::new();
+            let mark = marks.entry(id).or_insert(Mark { reported, files });
+            if mark.files.insert(file.clone()) {
+                mark.reported = mark.reported.min(reported);
+            }
+        }
+    }
+}
+
+pub(super) fn is_mark(file: &Path) -> bool {
+    file.extension().is_some_and(|it| it == EXTENSION)
+}
+
 /// Whether a majority has just confirmed the state of a mirror. Ask this before reading that state.
 pub(crate) fn is_confirmed(mirror: &Mirror) -> bool {
     mirror.is_confirmed() && mirror.age() < MAX_AGE && !mirror.is_reverted()
@@ -216,7 +234,7 @@ fn create(file: &Path) -> io::Result<()> {
     file.parent().map_or(Ok(()), holdfast_os::sync_folder)
 }
 
-fn list(folder: &Path) -> io::Result<Vec<PathBuf>> {
+pub(super) fn list(folder: &Path) -> io::Result<Vec<PathBuf>> {
     folder.read_dir()?.map(|file| Ok(file?.path())).collect()
 }
 

@@ -8,11 +8,13 @@ pub(crate) mod cache;
 #[cfg(feature = "figment")]
 pub(crate) mod figment_provider;
 pub(crate) mod held_keys;
+pub(crate) mod holder_reporter;
 pub(crate) mod kept_mirror;
 pub(crate) mod key_marks;
 pub(crate) mod last_good;
 pub(crate) mod mirror;
 pub(crate) mod overrides;
+pub(crate) mod own_handles;
 mod rate_limit;
 pub(crate) mod rollout;
 pub(crate) mod schema;

@@ -17,6 +17,7 @@ use crate::{
     StartPolicy, Subject,
     config::{
         held_keys::{HeldKeys, SharedKeys},
+        holder_reporter::HolderReporter,
         key_marks::{self, KeyMarks},
         mirror::MirrorSnapshot,
     },
@@ -86,6 +87,8 @@ impl TransitLoader {
     }
 
     /// The name of this process in `kvctl fleet`. It should stay the same after a restart. Default: host and program.
+    ///
+    /// It has no effect with the client of an embedded replica, which reports with the name of its member.
     pub fn instance(mut self, name: impl Into<String>) -> Self {
         self.instance = Some(name.into());
         self
@@ -108,14 +111,21 @@ impl TransitLoader {
             let versions = |state: &MirrorSnapshot| report::versions(&self.name, state);
             let keys =
                 HeldKeys::before_mirror(&client, self.cache.clone(), None, &prefix, versions).await;
-            let reporter = self.instance.map(|instance| client.reporter(instance));
+            let reporter = self
+                .instance
+                .map(|instance| HolderReporter::new(&client, instance));
             let has_nothing = Report::applied(Subject::config(&prefix), 0);
             let (mirror, kept) = match self.cache {
                 Some(folder) => {
                     let kept = client
                         .kept_mirror(prefix.clone(), folder)
                         .reveal(self.reason)
-                        .announcing(reporter.clone().map(|reporter| (reporter, has_nothing)))
+                        .announcing(
+                            reporter
+                                .as_ref()
+                                .and_then(|it| it.announcement(has_nothing)),
+                        )
+                        .following_replica()
                         .start(self.start);
                     let kept = kept.open().await?;
                     (kept.mirror().clone(), Some(kept))
@@ -193,6 +203,10 @@ impl TransitKey {
         if plaintext.len() > MAX_PLAINTEXT_BYTES {
             return Err(TransitError::TooLarge);
         }
+        self.marks
+            .check_replica()
+            .await
+            .map_err(TransitError::NotPossible)?;
         let is_confirmed = key_marks::is_confirmed(&self.mirror);
         let mut known = self.known()?;
         if self.mirror.is_reverted() {

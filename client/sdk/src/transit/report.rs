@@ -7,9 +7,10 @@ use holdfast_seal::transit::digest;
 
 use super::{KeyVersions, TransitName, key::Uses};
 use crate::{
-    Entry, KeptMirror, Mirror, Origin, Report, ReportItem, Reporter, Subject, Value,
+    Entry, KeptMirror, Mirror, Origin, Report, ReportItem, Subject, Value,
     config::{
         held_keys::{HeldKey, HeldKeys},
+        holder_reporter::HolderReporter,
         key_marks,
         mirror::MirrorSnapshot,
     },
@@ -17,7 +18,7 @@ use crate::{
 
 /// Reports on one key. Also maintains its held versions and their marks, and keeps the cache open.
 pub(super) struct Follower {
-    pub(super) reporter: Option<Reporter>,
+    pub(super) reporter: Option<HolderReporter>,
     pub(super) name: TransitName,
     pub(super) mirror: Mirror,
     pub(super) kept: Option<KeptMirror>,
@@ -35,14 +36,13 @@ impl Follower {
         self.update().await;
         // A version may have been retired while this process was stopped.
         self.keys.review_at_start(&self.mirror).await;
-        let Some(kept) = &self.kept else {
-            return;
-        };
-        drop(tokio::time::timeout(INTERVAL, kept.until_kept()).await);
+        if let Some(kept) = &self.kept {
+            drop(tokio::time::timeout(INTERVAL, kept.until_kept()).await);
+        }
         if let Some(reporter) = self
             .reporter
             .as_ref()
-            .filter(|_| self.mirror.is_confirmed())
+            .filter(|_| self.has_cache() && self.mirror.is_confirmed())
         {
             reporter.announce(self.report()).await;
         }
@@ -86,6 +86,15 @@ impl Follower {
         }
     }
 
+    /// Whether the holder can start while no server answers.
+    fn has_cache(&self) -> bool {
+        self.kept.is_some()
+            || self
+                .reporter
+                .as_ref()
+                .is_some_and(HolderReporter::has_replica)
+    }
+
     /// With a cache, a version counts only when it is on the disk.
     fn report(&self) -> Report {
         let mirror = &self.mirror;
@@ -110,11 +119,9 @@ impl Follower {
             result: day.to_string(),
             failed: false,
         };
-        report.items.extend(
-            self.kept
-                .is_none()
-                .then(|| ReportItem::from(ItemKind::MemoryOnly)),
-        );
+        if !self.has_cache() {
+            report.items.push(ItemKind::MemoryOnly.into());
+        }
         report.items.extend(self.uses.lock().iter().map(item));
         report
     }

@@ -28,6 +28,9 @@ pub trait InProcess: Send + Sync + 'static {
 
     /// Serves a read on the caller's thread. `None`: it needs [`InProcess::call`].
     fn read_at_once(&self, request: &v1::RangeRequest) -> Option<v1::RangeResponse>;
+
+    /// Why the node will never follow the cluster again: it has stopped, was removed, or is fenced.
+    fn end(&self) -> Option<String>;
 }
 
 #[derive(Clone)]

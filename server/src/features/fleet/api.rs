@@ -124,9 +124,7 @@ impl Fleet for FleetService {
         }
         let state = self.context.replica.store().view();
         let keys = chosen(&state, &request, self.now(&state));
-        let body = Body::FleetForget(log::FleetForget {
-            reports: keys.iter().map(key_to_wire).collect(),
-        });
+        let body = Body::FleetForget(forgetting(&keys));
         let author = caller.author().to_string();
         let reply = self
             .context
@@ -265,6 +263,13 @@ fn chosen(state: &State, request: &v1::FleetForgetRequest, now: Timestamp) -> Ve
         })
         .filter(|(key, reported)| is_meant(key) && (!request.stale || reported.is_stale(now)));
     meant.map(|(key, _)| key.clone()).collect()
+}
+
+/// The command that deletes these reports.
+pub(crate) fn forgetting(keys: &[ReportKey]) -> log::FleetForget {
+    log::FleetForget {
+        reports: keys.iter().map(key_to_wire).collect(),
+    }
 }
 
 fn key_to_wire(key: &ReportKey) -> log::FleetKey {

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Instant};
 
-use holdfast_core::State;
+use holdfast_core::{ReportKey, State};
 use holdfast_kernel::{
     admission::{
         Actor, Failure, Write,
@@ -12,8 +12,9 @@ use holdfast_kernel::{
     keyring::{Keys, envelopes},
 };
 use holdfast_model::{
+    advice::{forget_command, quoted},
     key_life::Version,
-    record::require,
+    record::{Violation, require},
     transaction::{Condition, Operation, Transaction},
     transit::{TransitName, active_value},
 };
@@ -47,13 +48,7 @@ pub(super) fn review_destruction(
         let outdated = holders::find(state, &name.prefix(), state.clock(), |holder| {
             holder.may_encrypt_with_older(in_use)
         });
-        require(outdated.is_none(), || {
-            format!(
-                "a client may still encrypt with this version; start those that are behind (see `kvctl fleet {0}`), or remove them \
-                 with `kvctl fleet forget {0} --identity IDENTITY`",
-                name.prefix()
-            )
-        })
+        outdated.map_or(Ok(()), |holder| Err(still_encrypts(&name, &holder)))
     } else {
         // Earlier releases remove a whole key by destroying its versions, the oldest first.
         let is_removal = destruction.intent == Intent::Unspecified
@@ -66,6 +61,23 @@ pub(super) fn review_destruction(
         })
     };
     allowed.map_err(broken(destruction.key))
+}
+
+/// The embedded client gets this without the command.
+fn still_encrypts(name: &TransitName, holder: &ReportKey) -> Violation {
+    let ReportKey {
+        identity, instance, ..
+    } = holder;
+    let gone = if holders::is_member(holder) {
+        "remove its member or its report"
+    } else {
+        "remove its report"
+    };
+    Violation(format!(
+        "{} of {identity} may still encrypt with this version; start it; if it is gone for good, {gone} with `{}`",
+        quoted(instance),
+        forget_command(&name.prefix(), identity, instance)
+    ))
 }
 
 /// Precedes the destruction of a secret. For a version of a named key, it stores that the number is used.

@@ -16,7 +16,7 @@ pub struct Version<'a> {
     pub fingerprint: &'a [u8],
 }
 
-/// A process that has reported on a named key or an encryption certificate, whether it runs or not.
+/// A process or a member that has reported on a named key or an encryption certificate, whether it runs or not.
 #[derive(Clone, Debug)]
 pub struct Holder {
     /// Its last report.
@@ -25,13 +25,16 @@ pub struct Holder {
     pub is_revoked: bool,
     /// Whether it has missed several reports.
     pub is_silent: bool,
+    /// Whether it is the embedded client of a member. Its replica is a cache, whatever an earlier release reports.
+    pub is_member: bool,
 }
 
 impl Holder {
     /// Whether a waiting version must not encrypt yet. A stopped holder counts, because it may start while no server answers.
     /// Without a cache it cannot. A revoked one never gets the version, and its thief may know the present one.
     pub fn delays(&self, waiting: Version<'_>) -> bool {
-        let has_ended = self.is_silent && self.says(ItemKind::MemoryOnly);
+        let has_cache = self.is_member || !self.says(ItemKind::MemoryOnly);
+        let has_ended = self.is_silent && !has_cache;
         !self.is_revoked && !has_ended && self.lacks(waiting)
     }
 
@@ -94,10 +97,11 @@ mod tests {
             since: 2,
             ..Version::default()
         };
-        for (item, is_silent, delays) in [
-            (ItemKind::MemoryOnly, true, false),
-            (ItemKind::MemoryOnly, false, true),
-            (ItemKind::Decrypted, true, true),
+        for (item, is_silent, is_member, delays) in [
+            (ItemKind::MemoryOnly, true, false, false),
+            (ItemKind::MemoryOnly, true, true, true),
+            (ItemKind::MemoryOnly, false, false, true),
+            (ItemKind::Decrypted, true, false, true),
         ] {
             let report = FleetReport {
                 prefix: "holdfast/transit/data/".into(),
@@ -112,6 +116,7 @@ mod tests {
                 report,
                 is_revoked: false,
                 is_silent,
+                is_member,
             };
             assert_eq!(holder.delays(version), delays, "{holder:?}");
             assert!(holder.may_encrypt_with_older(version), "{holder:?}");

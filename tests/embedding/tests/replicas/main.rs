@@ -9,6 +9,7 @@ mod copies;
 mod faults;
 mod guest;
 mod history;
+mod holders;
 mod later_life;
 mod locks;
 mod messages;

@@ -111,6 +111,11 @@ impl Reporter {
     #[doc(hidden)]
     pub async fn announce(&self, report: Report) {
         self.tell(report);
+        self.announced().await;
+    }
+
+    /// The wait of [`Self::announce`].
+    pub(crate) async fn announced(&self) {
         self.sent(ANNOUNCEMENT_TIMEOUT).await;
     }
 

@@ -2,7 +2,10 @@
 
 use std::{any::TypeId, time::SystemTime};
 
-use super::{BuildVersion, LiveSource, Version, start::Opened};
+use super::{
+    BuildVersion, LiveSource, Version,
+    start::{First, Opened},
+};
 use crate::{
     Mirror, StartPolicy,
     certificates::CertificateLoadError,
@@ -18,7 +21,7 @@ pub(super) async fn start<T: Send + Sync + 'static>(
     let mut earlier =
         EarlierStates::load(caches, &source.prefix, Reader::of(TypeId::of::<T>())).await;
     let mirror = source
-        .mirror(source.start, None)
+        .mirror(First::ByPolicy, None)
         .await
         .map(|(mirror, _)| mirror);
     let newest = match &mirror {

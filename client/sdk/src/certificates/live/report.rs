@@ -7,12 +7,12 @@ use holdfast_model::report::ItemKind;
 use super::{LiveSource, Shared, Usage, Version};
 use crate::{
     KeptMirror, Mirror, Origin, Report, ReportItem, Reporter, Subject,
-    certificates::CertificateInfo,
+    certificates::CertificateInfo, config::holder_reporter::HolderReporter,
 };
 
 /// Reports on one certificate.
 pub(super) struct VersionReporter {
-    reporter: Reporter,
+    reporter: HolderReporter,
     subject: Subject,
     usage: Usage,
 }
@@ -22,7 +22,10 @@ impl VersionReporter {
         let instance = source.instance.clone();
         let instance = instance.unwrap_or_else(|| source.client.default_instance(None));
         Self {
-            reporter: source.client.reporter(instance),
+            reporter: match source.usage {
+                Usage::Tls => HolderReporter::Process(source.client.reporter(instance)),
+                Usage::Encrypts | Usage::Decrypts => HolderReporter::new(&source.client, instance),
+            },
             subject: Subject::config(&source.prefix),
             usage: source.usage,
         }
@@ -36,7 +39,7 @@ impl VersionReporter {
             Usage::Encrypts => report.items.push(ItemKind::Encrypts.into()),
             Usage::Decrypts => {}
         }
-        Some((self.reporter.clone(), report))
+        self.reporter.announcement(report)
     }
 
     /// Waits until the cluster knows what the cache has now, because the process may end at once.
@@ -46,7 +49,7 @@ impl VersionReporter {
         mirror: &Mirror,
         kept: Option<&KeptMirror>,
     ) {
-        if self.usage != Usage::Tls && kept.is_some() && mirror.is_confirmed() {
+        if self.usage != Usage::Tls && self.has_cache(kept) && mirror.is_confirmed() {
             self.reporter
                 .announce(self.report(shared, mirror, kept))
                 .await;
@@ -55,6 +58,11 @@ impl VersionReporter {
 
     pub(super) fn tell<T>(&self, shared: &Shared<T>, mirror: &Mirror, kept: Option<&KeptMirror>) {
         self.reporter.tell(self.report(shared, mirror, kept));
+    }
+
+    /// Whether the holder can start while no server answers.
+    fn has_cache(&self, kept: Option<&KeptMirror>) -> bool {
+        kept.is_some() || self.reporter.has_replica()
     }
 
     fn report<T>(&self, shared: &Shared<T>, mirror: &Mirror, kept: Option<&KeptMirror>) -> Report {
@@ -89,7 +97,7 @@ impl VersionReporter {
             for older in report.items.iter_mut().skip(1) {
                 older.failed = false;
             }
-            if kept.is_none() {
+            if !self.has_cache(kept) {
                 report.items.insert(0, ItemKind::MemoryOnly.into());
             }
         }

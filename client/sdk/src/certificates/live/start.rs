@@ -21,6 +21,15 @@ pub(super) struct Opened<T> {
     pub(super) state: MirrorSnapshot,
 }
 
+/// Where the first version is sought.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum First {
+    /// As the start policy says.
+    ByPolicy,
+    /// In the cache, because the cluster has no usable version.
+    LastUsable,
+}
+
 impl<T> Opened<T> {
     /// Whether the cached version was revoked or destroyed while the service was stopped. The cache then loses it.
     async fn is_withdrawn(&self, source: &LiveSource) -> bool {
@@ -58,12 +67,9 @@ impl LiveSource {
         build: &BuildVersion<T>,
         reporter: Option<&VersionReporter>,
     ) -> Result<Opened<T>, CertificateLoadError> {
-        match self.open(self.start, build, reporter).await {
+        match self.open(First::ByPolicy, build, reporter).await {
             Err(error) if self.may_use_cache_instead(&error) => {
-                let cached = StartPolicy::CacheThenServer {
-                    max_age: Duration::MAX,
-                };
-                match self.open(cached, build, None).await {
+                match self.open(First::LastUsable, build, None).await {
                     Ok(opened) if !opened.is_withdrawn(self).await => Ok(opened),
                     _ => Err(error),
                 }
@@ -74,7 +80,7 @@ impl LiveSource {
 
     async fn open<T>(
         &self,
-        start: StartPolicy,
+        start: First,
         build: &BuildVersion<T>,
         reporter: Option<&VersionReporter>,
     ) -> Result<Opened<T>, CertificateLoadError> {
@@ -99,7 +105,7 @@ impl LiveSource {
 
     pub(super) async fn mirror(
         &self,
-        start: StartPolicy,
+        start: First,
         reporter: Option<&VersionReporter>,
     ) -> Result<(Mirror, Option<KeptMirror>), CertificateLoadError> {
         let Some(folder) = &self.cache else {
@@ -107,12 +113,26 @@ impl LiveSource {
             let mirror = self.client.mirror_with(self.prefix.clone(), options).await;
             return Ok((mirror.map_err(|error| self.error(error.into()))?, None));
         };
+        let policy = match start {
+            First::ByPolicy => self.start,
+            First::LastUsable => StartPolicy::CacheThenServer {
+                max_age: Duration::MAX,
+            },
+        };
         let mut builder = self
             .client
             .kept_mirror(&self.prefix, folder)
-            .start(start)
+            .start(policy)
             .announcing(reporter.and_then(VersionReporter::first_report))
             .save_on_request();
+        let follows_replica = match self.usage {
+            Usage::Tls => false,
+            Usage::Encrypts => true,
+            Usage::Decrypts => start == First::ByPolicy,
+        };
+        if follows_replica {
+            builder = builder.following_replica();
+        }
         if let Some(reason) = &self.reveals {
             builder = builder.reveal(reason);
         }

@@ -12,6 +12,8 @@
 mod claim;
 mod earlier;
 mod gate;
+mod holder_reports;
+mod marked;
 mod name;
 mod rejections;
 mod slots;
@@ -31,7 +33,12 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 pub(crate) use self::{
-    claim::Claim, earlier::EarlierStates, gate::Gate, name::Reader, rejections::ReportShare,
+    claim::Claim,
+    earlier::EarlierStates,
+    gate::Gate,
+    holder_reports::{HolderReports, HolderShare},
+    name::Reader,
+    rejections::ReportShare,
 };
 use self::{rejections::Rejections, slots::Slots};
 use super::{Cache, REVIEW_INTERVAL, file};
@@ -48,6 +55,7 @@ pub struct ReplicaCaches {
     slots: Arc<Slots>,
     key_files: Mutex<BTreeMap<String, KeyFile>>,
     marks: AllMarks,
+    holder_reports: Arc<HolderReports>,
     rejections: Rejections,
 }
 
@@ -65,12 +73,16 @@ impl ReplicaCaches {
             gate,
             key_files: Mutex::default(),
             marks: AllMarks::default(),
+            holder_reports: Arc::default(),
             rejections: Rejections::default(),
         })
     }
 
-    /// The node's task. Dropping it closes the caches, and waits for a write that has begun.
+    /// The node's task. Dropping it closes the caches, and waits for a write that has begun. Call it in the node's runtime.
     pub fn run(self: Arc<Self>, client: Client) -> BoxFuture<'static, ()> {
+        if let Some(member) = client.replica_name() {
+            self.holder_reports.begin(client.reporter(member));
+        }
         let closing = CloseOnDrop(self);
         Box::pin(async move {
             let this = closing.caches();
@@ -102,6 +114,10 @@ impl ReplicaCaches {
 
     pub(crate) fn marks(&self) -> &AllMarks {
         &self.marks
+    }
+
+    pub(crate) fn holder_reports(&self) -> &Arc<HolderReports> {
+        &self.holder_reports
     }
 
     pub(crate) fn report_share(&self, instance: String) -> ReportShare {
@@ -161,6 +177,7 @@ impl Drop for CloseOnDrop {
         self.0.gate.close();
         // They refer to clients, which refer to the caches.
         self.0.key_files.lock().clear();
+        self.0.holder_reports.end();
     }
 }
 

@@ -1,0 +1,141 @@
+//! [Members](holdfast_model::key_life::member) as the holders of their embedded clients' keys.
+//!
+//! Invariants:
+//! 1. While a member runs, its node keeps its reports current.
+//! 2. Its reports end with its membership. They are in the state's hash, so a task ends them, and `apply` knows nothing of this.
+//! 3. A report that may be that of a present member ends only when that member has replaced it.
+
+use std::{
+    collections::BTreeSet,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use holdfast_client::{Client, last_good::OwnHandles};
+use holdfast_core::{ReportKey, State, StoredReport};
+use holdfast_kernel::{admission::Body, context::NodeContext, tasks::Rounds};
+use holdfast_model::{
+    key_life::member::{KeyUse, member_in},
+    report::ItemKind,
+};
+use holdfast_proto::v1::FleetState;
+
+use crate::features::{certificates::stored, fleet};
+
+/// Keeps the reports of this member current, with the client of its replica. Runs until the node stops.
+pub(crate) async fn keep_current(context: Arc<NodeContext>, client: Client) {
+    let mut rounds = Rounds::new(&context, POLL_INTERVAL);
+    let mut handles = OwnHandles::new(client);
+    let name = context.name.as_str();
+    let keeping = async {
+        loop {
+            rounds.next().await;
+            if context.fence.reason().is_some() {
+                return;
+            }
+            let (uses, replaced) = {
+                let state = context.replica.store().view();
+                (uses(&state, name), replaced(&state, name, &handles))
+            };
+            handles.keep(&uses).await;
+            forget(&context, &replaced).await;
+        }
+    };
+    context.closing.run_until_cancelled(keeping).await;
+}
+
+/// On the leader, ends the reports of removed members. Runs until the node stops.
+pub(super) async fn forget_removed(context: Arc<NodeContext>) {
+    let mut rounds = Rounds::new(&context, POLL_INTERVAL);
+    let forgetting = async {
+        loop {
+            rounds.next().await;
+            if context.leadership().is_self_ready {
+                let ended = of_removed(&context.replica.store().view());
+                forget(&context, &ended).await;
+            }
+        }
+    };
+    context.closing.run_until_cancelled(forgetting).await;
+}
+
+/// What the cluster knows that a member does with keys, also from an earlier release or an earlier member of that name.
+fn uses(state: &State, member: &str) -> BTreeSet<KeyUse> {
+    embedded(state)
+        .filter(|(key, _)| member_in(&key.instance) == member)
+        .filter_map(|(key, stored)| key_use(state, key, stored))
+        .collect()
+}
+
+/// The reports of an earlier release on keys on which the member now reports with its name alone.
+fn replaced(state: &State, member: &str, handles: &OwnHandles) -> Vec<ReportKey> {
+    let is_earlier = |key: &ReportKey, stored: &StoredReport| match member_in(&key.instance) {
+        name if name == member => *key.instance != *member,
+        name if is_present(state, name) => false,
+        // The program has chosen the name, and may still use it on members that are not upgraded.
+        _ => handles.has_instance(&key.instance) && stored.is_stale(state.clock()),
+    };
+    let has_successor = |key: &ReportKey| {
+        let successor = ReportKey {
+            instance: member.into(),
+            ..key.clone()
+        };
+        state.fleet().get(&successor).is_some()
+    };
+    embedded(state)
+        .filter(|(key, stored)| is_earlier(key, stored) && has_successor(key))
+        .filter(|(key, stored)| key_use(state, key, stored).is_some())
+        .map(|(key, _)| key.clone())
+        .collect()
+}
+
+/// The reports whose instance names a removed member and no present one.
+fn of_removed(state: &State) -> Vec<ReportKey> {
+    let removed = state.members().filter(|member| member.removed);
+    let mut names = BTreeSet::from_iter(removed.map(|member| member.name.as_str()));
+    names.retain(|name| !is_present(state, name));
+    // The member that replaces it may find its last good settings only there.
+    let names_last_good = |key: &ReportKey, stored: &StoredReport| {
+        stored.report.state() == FleetState::Rejected && key_use(state, key, stored).is_none()
+    };
+    embedded(state)
+        .filter(|(key, _)| names.contains(member_in(&key.instance)))
+        .filter(|(key, stored)| !names_last_good(key, stored))
+        .map(|(key, _)| key.clone())
+        .collect()
+}
+
+/// `None` unless the report is that of a holder.
+fn key_use(state: &State, key: &ReportKey, stored: &StoredReport) -> Option<KeyUse> {
+    let found = KeyUse::of_prefix(&key.prefix).filter(|_| key.set.is_empty())?;
+    let is_holder = match &found {
+        KeyUse::Named(_) => true,
+        KeyUse::Encrypts(_) => ItemKind::Encrypts.is_in(stored.report.items()),
+        KeyUse::Decrypts(name) => stored::is_for_encryption(state, name),
+    };
+    is_holder.then_some(found)
+}
+
+fn embedded(state: &State) -> impl Iterator<Item = (&ReportKey, &StoredReport)> {
+    let reports = state.fleet().reports(b"");
+    reports.filter(|(key, _)| super::is_member(key))
+}
+
+fn is_present(state: &State, name: &str) -> bool {
+    let mut members = state.members();
+    members.any(|member| !member.removed && member.name.as_str() == name)
+}
+
+/// After a failure, the next round tries again.
+async fn forget(context: &NodeContext, reports: &[ReportKey]) {
+    if reports.is_empty() {
+        return;
+    }
+    let body = Body::FleetForget(fleet::forgetting(reports));
+    if let Err(status) = context.propose_own(body, Instant::now() + TIMEOUT).await {
+        tracing::debug!(%status, "reports of a member have not ended yet");
+    }
+}
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const TIMEOUT: Duration = Duration::from_secs(5);
