@@ -143,6 +143,14 @@ pub enum CertificateError {
     /// The settings of a stored certificate cannot be read.
     #[error("the settings of the certificate cannot be read: {0}")]
     Settings(String),
+    /// See [`crate::CertificateChain::check_for_browsers`].
+    #[error("browsers cannot use the certificate for {subject}: {why}; request another one")]
+    NotForBrowsers {
+        /// The certificate's subject.
+        subject: String,
+        /// What it lacks.
+        why: &'static str,
+    },
 }
 
 impl CertificateError {

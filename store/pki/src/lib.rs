@@ -15,6 +15,7 @@
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod ber;
+mod browser;
 mod chain;
 mod error;
 mod file;
