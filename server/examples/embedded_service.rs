@@ -10,10 +10,12 @@
 //! ```
 //!
 //! Open `https://localhost:8441`, and sign in with your name and `$ADMIN_PASSWORD`. The browser warns until you upload a
-//! certificate that it trusts.
+//! certificate that it trusts. `docs/guides/embedding.md` shows how to add the restore of a backup and the replacement of a node.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::{convert::Infallible, env, fmt::Display, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet, convert::Infallible, env, fmt::Display, sync::Arc, time::Duration,
+};
 
 use anyhow::{Context as _, ensure};
 use axum::extract::{Path, Request, State};
@@ -25,7 +27,7 @@ use base64::{Engine as _, prelude::BASE64_STANDARD};
 use blake3::Hash;
 use holdfast_server::client::certificates::{IssueCertificate, KeyedCertificate, TlsCertificate};
 use holdfast_server::client::{Client, Config, Revision, SaveError, Secret, WriteError};
-use holdfast_server::client::{kv::Version, transit::TransitKey};
+use holdfast_server::client::{ReadError, Reason, transit::TransitKey};
 use holdfast_server::{Embedded, Node, node::Health};
 use hyper_util::{rt::TokioIo, rt::TokioTimer, service::TowerToHyperService};
 use rustls::{ServerConfig, crypto::aws_lc_rs};
@@ -198,13 +200,16 @@ async fn undo(shop: State<Shop>, person: Person, to: Path<u64>, form: String) ->
 
 async fn history(shop: State<Shop>) -> Answer<String> {
     let history = shop.client.history(PREFIX, Default::default()).await;
+    let versions = history.map_err(unavailable)?.versions;
+    let entries = versions.iter().map(|version| &version.entry);
+    // A deletion has no lease, so only the version before it shows that it ends a lock.
+    let locks = entries.clone().filter(|entry| entry.is_lock_key());
+    let locks = BTreeSet::from_iter(locks.map(|entry| &entry.key));
     let mut changes = Vec::new();
-    for Version { entry, .. } in history.map_err(unavailable)?.versions {
+    for entry in entries.filter(|entry| !locks.contains(&entry.key)) {
         let (revision, at) = (entry.modified.get(), entry.at.as_millis());
         let key = entry.key.to_string();
-        if !key.starts_with(JOB_LOCK) {
-            changes.push(json!({ "revision": revision, "at": at, "key": key, "by": entry.note }));
-        }
+        changes.push(json!({ "revision": revision, "at": at, "key": key, "by": entry.note }));
     }
     Ok(json!(changes).to_string())
 }
@@ -212,13 +217,12 @@ async fn history(shop: State<Shop>) -> Answer<String> {
 /// Takes the chain and the private key as one PEM text, and returns the warnings.
 async fn upload_certificate(shop: State<Shop>, person: Person, pem: String) -> Answer<String> {
     let pair = KeyedCertificate::from_pem(pem.as_bytes(), pem.as_bytes()).map_err(invalid)?;
+    // Otherwise one upload could lock the customer out of this page.
+    pair.chain().check_for_browsers().map_err(invalid)?;
     let name = CERTIFICATE.parse().map_err(invalid)?;
     let certificates = shop.client.certificates();
-    match certificates.import(&name, &pair, None, &person).await {
-        Ok(imported) => Ok(imported.warnings.join("\n")),
-        Err(WriteError::Invalid { message }) => Err(invalid(message)),
-        Err(error) => Err(unavailable(error)),
-    }
+    let imported = certificates.import(&name, &pair, None, &person).await;
+    Ok(imported.map_err(not_written)?.warnings.join("\n"))
 }
 
 async fn rotate_key(shop: State<Shop>, person: Person) -> Answer<String> {
@@ -285,7 +289,19 @@ type Failure = (StatusCode, String);
 fn not_saved(error: SaveError) -> Failure {
     match error {
         SaveError::Conflict => (StatusCode::CONFLICT, error.to_string()),
-        SaveError::Rejected(_) | SaveError::Field(_) => invalid(error),
+        SaveError::Read(ReadError::Unreachable { .. }) => unavailable(error),
+        SaveError::Write(error) => not_written(error),
+        _ => invalid(error),
+    }
+}
+
+fn not_written(error: WriteError) -> Failure {
+    match error {
+        WriteError::Invalid { message }
+        | WriteError::Refused {
+            reason: Reason::Invalid | Reason::TooLarge,
+            message,
+        } => invalid(message),
         _ => unavailable(error),
     }
 }

@@ -1,5 +1,6 @@
 //! The example of a product with an embedded replica, used as its header says.
 
+mod input;
 mod page;
 mod renaming;
 mod shop;

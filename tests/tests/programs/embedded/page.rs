@@ -76,6 +76,13 @@ async fn admin_page_saves_and_undoes_settings_and_keeps_text_as_text() {
     expect_field(&browser, "mail_password", "placeholder", "not set");
     shop.wait_for_greeting("Welcome").await;
 
+    save(&browser, "mail_password", "hunter3", "are saved");
+    expect_field(&browser, "mail_password", "placeholder", "unchanged");
+    browser.evaluate("document.querySelector('[name=remove_password]').click()");
+    browser.click("Save");
+    expect_field(&browser, "mail_password", "placeholder", "not set");
+    assert_eq!(browser.count(":checked"), 0);
+
     let [certificate, key] = new_certificate(&site.folder, "<img id=injected src=x>");
     browser.choose_files("pem", &[certificate, key]);
     browser.click("Upload");

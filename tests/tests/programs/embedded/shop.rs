@@ -75,8 +75,8 @@ impl Site {
         }
     }
 
-    /// New replicas get a vote when they have caught up. An operator sees that, with a context from the folder of the founder.
-    pub(super) async fn wait_for_voters(&self, founder: &Shop) {
+    /// The file of an operator's context, made from the folder of the founder.
+    pub(super) async fn context(&self, founder: &Shop) -> PathBuf {
         founder.wait_for_greeting("Welcome").await;
         let mut renew = tokio::process::Command::new(binaries::kvd());
         renew.args(["operator", "renew", "--dir", "0", "--out", "context"]);
@@ -84,7 +84,12 @@ impl Site {
         run(renew.env("HOLDFAST_PASSPHRASE", PASSPHRASE))
             .await
             .success();
-        let context = self.folder.join("context/admin.toml");
+        self.folder.join("context/admin.toml")
+    }
+
+    /// New replicas get a vote when they have caught up.
+    pub(super) async fn wait_for_voters(&self, founder: &Shop) {
+        let context = self.context(founder).await;
         wait::until("the voters", TIMEOUT, || async {
             let status = kvctl(&context, &["-o", "json", "status"]).await.stdout;
             let status: Json = serde_json::from_str(&status).ok()?;
@@ -179,15 +184,27 @@ pub(super) async fn job_runner(shops: &[Shop]) -> usize {
 
 /// The files of a self-signed certificate for 127.0.0.1, and of its key.
 pub(super) fn new_certificate(folder: &Folder, subject: &str) -> [PathBuf; 2] {
+    new_certificate_with(folder, subject, "-newkey ec -pkeyopt group:P-256")
+}
+
+/// `options` are those of `openssl req`, and must choose the key.
+pub(super) fn new_certificate_with(folder: &Folder, subject: &str, options: &str) -> [PathBuf; 2] {
     let mut openssl = Command::new("openssl");
-    let arguments = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 365 -keyout web.key -out web.crt \
+    let arguments = "req -x509 -nodes -days 365 -keyout web.key -out web.crt \
         -addext subjectAltName=IP:127.0.0.1,DNS:localhost -addext basicConstraints=CA:FALSE -subj";
     openssl
         .args(arguments.split(' '))
-        .arg(format!("/CN={subject}"));
+        .arg(format!("/CN={subject}"))
+        .args(options.split(' '));
     let output = openssl.current_dir(folder.path()).output().unwrap();
     assert!(output.status.success(), "{output:?}");
     ["web.crt", "web.key"].map(|name| folder.join(name))
+}
+
+/// The certificate and the key in one text.
+pub(super) fn joined(files: &[PathBuf; 2]) -> String {
+    let texts = files.iter().map(|file| fs::read_to_string(file).unwrap());
+    texts.collect()
 }
 
 fn agent(trusted: Option<&str>) -> Agent {
