@@ -29,6 +29,11 @@ impl Agent {
             is_dry_run,
             ClientOptions::default(),
         )?;
+        let client = if settings.disposable {
+            client.with_disposable_caches()
+        } else {
+            client
+        };
         let place = settings
             .roles
             .iter()

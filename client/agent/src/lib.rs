@@ -29,7 +29,7 @@
 //! `monitor` reports the status to the cluster, systemd and monitoring systems; `exec` runs a command with keys
 //! as environment variables; `enroll` gets the agent's identity; `escrow` deposits secrets of this machine;
 //! `service` runs a service on one node of several; `preflight` finds what would keep settings from working; `reload` applies new ones;
-//! `windows` has what only that system needs.
+//! `disposal` ends an agent whose state goes with its container; `windows` has what only that system needs.
 //!
 //! Templates cannot run commands or read the time: a file must depend on the keys only.
 
@@ -46,6 +46,7 @@ mod agent;
 mod arguments;
 mod certificate;
 mod command;
+mod disposal;
 mod enroll;
 mod error;
 mod escrow;

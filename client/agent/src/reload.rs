@@ -43,8 +43,11 @@ struct Running {
 
 type Outcome = Result<(), CommandError>;
 
-/// Runs `serve` with the newest valid settings, until SIGTERM or SIGINT.
-pub(crate) async fn supervise<F>(settings: Settings, serve: fn(Settings, Control) -> F) -> Outcome
+/// Runs `serve` with the newest valid settings, until SIGTERM or SIGINT. Returns the settings with which it has run last.
+pub(crate) async fn supervise<F>(
+    settings: Settings,
+    serve: fn(Settings, Control) -> F,
+) -> Result<Settings, CommandError>
 where
     F: Future<Output = Outcome> + 'static,
 {
@@ -59,8 +62,8 @@ where
         };
         let request = tokio::select! {
             biased;
-            () = &mut stop => return running.stop().await.map(drop),
-            ended = &mut running.thread => return ended.map_err(failed)?,
+            () = &mut stop => return running.stop().await,
+            ended = &mut running.thread => return ended.map_err(failed)?.map(|()| running.settings),
             request = next_request => request,
         };
         let refusal;

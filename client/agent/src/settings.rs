@@ -92,6 +92,9 @@ pub(crate) struct Settings {
     /// Folder for records and the cache. No other program may use it. Default: `/var/lib/kvagent`.
     #[serde(default = "default_state")]
     pub(crate) state: PathBuf,
+    /// Whether `state` will not outlive the container of this agent, so that rotations need not wait for it.
+    #[serde(default)]
+    pub(crate) disposable: bool,
     /// Node name whose overrides (`KEY@node:NAME`) apply. Default: the host name.
     #[serde(default = "holdfast_os::host_name")]
     pub(crate) node: String,

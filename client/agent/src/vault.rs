@@ -54,6 +54,9 @@ use crate::{
     values::MirrorPool,
 };
 
+/// The folder in the agent's state with the caches of named keys.
+pub(crate) const KEY_CACHE: &str = "cache/transit";
+
 /// The API while it is served. Dropping it stops it.
 pub(crate) struct Vault {
     api: Arc<Api>,

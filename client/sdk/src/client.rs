@@ -50,6 +50,7 @@ pub struct Client {
     pub(crate) ignores_schemas: bool,
     pub(crate) hidden_records: HiddenRecords,
     pub(crate) skips_refused_secrets: bool,
+    pub(crate) has_disposable_caches: bool,
     /// Selects the secrets that the mirrors of this handle reveal; `None`: all.
     pub(crate) needs_secret: Option<SecretFilter>,
     /// The rule that the denials of its mirrors advise, instead of one for a single key.
@@ -285,6 +286,7 @@ impl Client {
             timeout: inner.options.request_timeout.min(MAX_TIMEOUT),
             ignores_schemas: false,
             skips_refused_secrets: false,
+            has_disposable_caches: false,
             hidden_records: HiddenRecords::None,
             needs_secret: None,
             needed_rule: None,
@@ -344,6 +346,16 @@ impl Client {
     pub fn skipping_refused_secrets(&self) -> Self {
         Self {
             skips_refused_secrets: true,
+            ..self.clone()
+        }
+    }
+
+    /// The same client, but its reports on keys say that its caches will not outlive its container. For the agent.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_disposable_caches(&self) -> Self {
+        Self {
+            has_disposable_caches: true,
             ..self.clone()
         }
     }

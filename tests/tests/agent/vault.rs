@@ -3,6 +3,7 @@
 mod clients;
 mod deletion;
 mod differential;
+mod disposable;
 mod kv;
 mod links;
 mod logins;

@@ -7,6 +7,7 @@ use tokio::task::JoinSet;
 use crate::{
     agent::Agent,
     arguments::Run,
+    disposal,
     error::CommandError,
     escrow,
     monitor::{HttpServer, OwnReport, withdraw_removed},
@@ -20,7 +21,10 @@ use crate::{
 pub(crate) async fn run(run: &Run) -> Result<ExitCode, CommandError> {
     let settings = Settings::load(&run.config)?;
     crate::enroll::if_pending(&settings, true).await?;
-    reload::supervise(settings, serve).await?;
+    let settings = reload::supervise(settings, serve).await?;
+    if settings.disposable {
+        disposal::dispose(&settings).await;
+    }
     Ok(ExitCode::SUCCESS)
 }
 

@@ -149,8 +149,8 @@ impl HeldVersions {
         if !is_encryption && installed.as_ref().is_ok_and(Vec::is_empty) {
             return None;
         }
-        let file = format!("{}\0{name}", self.context.settings.name);
-        let mut keys = self.context.mirrors.held_keys(&file, &name.prefix()).await;
+        let set = self.context.settings.name.as_str();
+        let mut keys = self.context.mirrors.held_keys(set, name).await;
         // After an upgrade, or with a new identity or state folder, only the installed files have the versions.
         match installed {
             Ok(installed) if keys.is_new() && !installed.is_empty() => {

@@ -13,8 +13,9 @@ use std::{
 };
 
 use holdfast_client::{
-    Client, Entry, FleetEntry, HistoryOptions, KeptMirror, KeptMirrorError, Key, Mirror,
-    MirrorOptions, MirrorReveal, MirroredSecret, ReadError, StartPolicy,
+    CacheError, Client, Entry, FleetEntry, HistoryOptions, KeptMirror, KeptMirrorError, Key,
+    Mirror, MirrorOptions, MirrorReveal, MirroredSecret, ReadError, StartPolicy,
+    certificates::CertificateName,
     last_good::{HeldKeys, LastGood, SavedState},
 };
 use holdfast_os::modes;
@@ -127,10 +128,24 @@ impl MirrorPool {
         }
     }
 
+    /// Deletes the cache with the secrets of a prefix whose mirror is not open.
+    pub(crate) async fn discard_revealed(&self, prefix: &str) -> Result<(), CacheError> {
+        match &self.state {
+            Some(state) => {
+                self.client
+                    .kept_mirror(prefix, state.join(REVEALED))
+                    .discard()
+                    .await
+            }
+            None => Ok(()),
+        }
+    }
+
     /// Loads the versions of an encryption certificate that a set has had.
-    pub(crate) async fn held_keys(&self, name: &str, prefix: &str) -> HeldKeys {
+    pub(crate) async fn held_keys(&self, set: &str, certificate: &CertificateName) -> HeldKeys {
+        let name = format!("{set}\0{certificate}");
         let folder = self.state.as_ref().map(|state| state.join("cache/keys"));
-        HeldKeys::open(&self.client, folder, None, name, prefix).await
+        HeldKeys::open(&self.client, folder, None, &name, &certificate.prefix()).await
     }
 
     pub(crate) fn last_good_in_memory(&self) -> LastGood {
@@ -241,11 +256,7 @@ impl MirrorPool {
     ) -> Result<KeptMirror, KeptMirrorError> {
         // If this fails, opening the cache fails as well.
         let _ = modes::create_private_folder(&state.join("cache"));
-        let folder = if key.reveals {
-            "cache/revealed"
-        } else {
-            "cache/plain"
-        };
+        let folder = if key.reveals { REVEALED } else { "cache/plain" };
         let builder = self
             .client
             .kept_mirror(key.prefix.clone(), state.join(folder))
@@ -284,6 +295,8 @@ pub(crate) fn secret_of(mirror: &Mirror, entry: &Entry) -> Option<MirroredSecret
     versions.find(|found| (found.entry().modified, found.entry().at) == (entry.modified, entry.at))
 }
 
+/// The folder of the caches with secrets.
+const REVEALED: &str = "cache/revealed";
 /// Reason in the audit log.
 const REASON: &str = "kvagent provides it to services of this node";
 /// How long to wait for a server before using the cache.

@@ -48,7 +48,7 @@ impl Keys {
         for name in tokens.iter().flat_map(|token| &token.transit) {
             keys.entry(name.clone()).or_insert_with(|| {
                 let (opened, receiver) = watch::channel(None);
-                let cache = agent.supervisor.state.join("cache/transit");
+                let cache = agent.supervisor.state.join(super::KEY_CACHE);
                 let instance = default_instance(agent.supervisor.place.node_name());
                 tasks.spawn(open(
                     agent.client.clone(),

@@ -10,6 +10,8 @@
 //! 3. **A file that cannot be loaded is never replaced** if it may have secrets.
 //! 4. **A version is also reported without its secret**, which an encryptor never has, and a new context cannot read.
 
+mod disposal;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,

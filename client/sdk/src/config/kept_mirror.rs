@@ -10,8 +10,8 @@ use crate::{
     RangeOptions, ReadError, Reason, Report, Reporter, Secret, StartPolicy, WatchError,
     config::{
         cache::{
-            CacheLocation, CacheQueue, CacheWriter, CachedState, SavedState, ServerRequirements,
-            StartError, StateSource,
+            Cache, CacheLocation, CacheQueue, CacheWriter, CachedState, SavedState,
+            ServerRequirements, StartError, StateSource,
         },
         mirror::MirrorSnapshot,
         rate_limit::RateLimit,
@@ -165,6 +165,13 @@ impl KeptMirrorBuilder {
     /// follows the cluster. Fails if there is neither.
     pub async fn open(self) -> Result<KeptMirror, KeptMirrorError> {
         self.load().await
+    }
+
+    /// Deletes the cache instead of opening the mirror. For the agent.
+    #[doc(hidden)]
+    pub async fn discard(self) -> Result<(), CacheError> {
+        let cache = self.location.open(&self.client, &self.prefix).await?;
+        Arc::new(cache).blocking(Cache::discard).await
     }
 
     fn load(self) -> BoxFuture<'static, Result<KeptMirror, KeptMirrorError>> {

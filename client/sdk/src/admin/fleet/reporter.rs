@@ -10,6 +10,7 @@ use std::{
 };
 
 use futures::future::BoxFuture;
+use holdfast_model::{key_life::member::KeyUse, report::ItemKind};
 use holdfast_proto::{Backoff, limits, v1};
 use parking_lot::Mutex;
 use tokio::{
@@ -100,7 +101,13 @@ impl Reporter {
     /// Queues a report, which replaces an earlier one on the same subject. Returns at once. It is
     /// sent within about a second; a report that differs only in its age is sent with the next
     /// repetition, once a minute.
-    pub fn tell(&self, report: Report) {
+    pub fn tell(&self, mut report: Report) {
+        if self.shared.client.has_disposable_caches
+            && KeyUse::of_prefix(report.subject.prefix()).is_some()
+        {
+            // First, because a long list is truncated.
+            report.items.insert(0, ItemKind::MemoryOnly.into());
+        }
         let delay = MAX_DELAY.mul_f64(rand::random_range(0.0..1.0));
         if self.shared.queue.lock().push(report, Instant::now(), delay) {
             self.shared.wake.notify_one();
