@@ -28,6 +28,7 @@ impl World {
         let index = self.any_machine();
         self.run(index).await;
         self.effects.insert(Effect::StartedAlone);
+        self.add_row(index).await;
     }
 
     pub(super) async fn restart(&mut self) {

@@ -7,12 +7,14 @@
 //!    restart never goes back to older settings.
 //! 3. No file in any folder, no log and no form contains a password.
 //! 4. The holders of the job's lock never overlap, no save or undo changes a key of that lock, and the job runs in the end.
+//! 5. A row whose rewrap has succeeded after the rotation stays readable, and so does a row that was added after the retirement.
+//!    Old versions of the key can be retired while all instances run, also after a replacement.
 //!
 //! | files | content |
 //! |---|---|
 //! | `program`, `settings` | the product, in an older and a newer version |
 //! | `instance`, `protocol` | its processes, and how the test talks to them |
-//! | `steps`, `admin`, `edits`, `machines`, `world` | what people do, and what happens to the machines |
+//! | `steps`, `admin`, `edits`, `rows`, `machines`, `world` | what people do, and what happens to the machines |
 //! | `oracle`, `model`, `leaks`, `holders` | what must be true |
 
 mod admin;
@@ -25,6 +27,7 @@ mod model;
 mod oracle;
 mod program;
 mod protocol;
+mod rows;
 mod settings;
 mod steps;
 mod world;

@@ -1,6 +1,7 @@
 //! The product, as its maker would write it from the manual. It sets no cache, time limit or start policy.
 
 mod job;
+mod key;
 
 use std::{
     collections::BTreeSet, error::Error, fmt::Debug, io, process, sync::Arc, thread, time::Duration,
@@ -20,6 +21,7 @@ use holdfast_server::{
 use serde_json::Value as Json;
 use tokio::{net::TcpListener, sync::mpsc, task::JoinSet};
 
+use self::key::RowKey;
 use super::{
     protocol::{Arguments, Event, Input, MARK, Output, Reply, Request, Revisions, Running},
     settings::{self, Newer, Older, PREFIX, Settings, Version},
@@ -98,6 +100,7 @@ struct Page<T> {
     node: String,
     config: Config<T>,
     certificate: TlsCertificate,
+    key: RowKey,
 }
 
 impl<T: Settings> Page<T> {
@@ -119,11 +122,13 @@ impl<T: Settings> Page<T> {
             .create_if_absent(&WEB.parse()?, first)
             .await?;
         let certificate = client.tls_certificate(WEB.parse()?).open().await?;
+        let key = RowKey::open(&client).await?;
         Ok(Self {
             client,
             node,
             config,
             certificate,
+            key,
         })
     }
 
@@ -153,6 +158,7 @@ impl<T: Settings> Page<T> {
             Request::Upload { certificate, key } => self.upload(&certificate, &key).await,
             Request::CatchUp => self.catch_up().await.unwrap_or_else(read_error),
             Request::History => self.history().await.unwrap_or_else(read_error),
+            Request::Key(request) => self.key.answer(request).await,
             Request::Start(_) | Request::Stop => unreachable!("`run` handles these"),
         }
     }

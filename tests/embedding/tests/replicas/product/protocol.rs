@@ -54,7 +54,18 @@ pub(super) enum Request {
     /// Replies with [`Reply::Running`] when the instance has the newest settings, or the cluster knows that it rejects them.
     CatchUp,
     History,
+    Key(KeyRequest),
     Stop,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) enum KeyRequest {
+    Encrypt(String),
+    Decrypt(String),
+    Rewrap(String),
+    Rotate,
+    /// Retires all versions before this one.
+    RetireBefore(u32),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -84,6 +95,14 @@ pub(super) enum Reply {
     History(Revisions),
     /// With the revision.
     Written(u64),
+    /// A ciphertext or a plaintext.
+    Text(String),
+    /// With the new version of the key.
+    Rotated(u32),
+    /// With the versions that still existed.
+    Retired(Vec<u32>),
+    /// The state of the key does not allow it yet.
+    Refused(String),
     Conflict,
     /// The type rejects the settings.
     Invalid(String),

@@ -17,10 +17,15 @@ pub(super) enum Step {
     PutInvalid,
     Undo,
     Upload,
+    AddRow,
+    RotateAndRewrap,
+    RewrapAndRetire,
+    /// Rotates, and repeats rewrap and retirement until they succeed.
+    ReplaceKey,
     Kill,
     KillDuringSave,
     KillDuringUpload,
-    /// One instance then starts alone.
+    /// One instance then starts alone, and adds a row.
     KillAll,
     Restart,
     ChangeVersion,
@@ -28,7 +33,7 @@ pub(super) enum Step {
 }
 
 /// Each history has all of these, and some of them again.
-const STEPS: [Step; 19] = [
+const STEPS: [Step; 24] = [
     Step::Save,
     Step::Save,
     Step::Save,
@@ -40,6 +45,11 @@ const STEPS: [Step; 19] = [
     Step::Undo,
     Step::Undo,
     Step::Upload,
+    Step::AddRow,
+    Step::RotateAndRewrap,
+    Step::RotateAndRewrap,
+    Step::RewrapAndRetire,
+    Step::ReplaceKey,
     Step::Kill,
     Step::KillDuringSave,
     Step::KillDuringUpload,
@@ -64,10 +74,15 @@ pub(super) enum Effect {
     StartedAlone,
     ReplacedWithRejectedSettings,
     LockHadSeveralHolders,
+    EncryptedAlone,
+    Rotated,
+    RewrapRefused,
+    Rewrapped,
+    Retired,
 }
 
 impl Effect {
-    pub(super) const ALL: [Self; 11] = [
+    pub(super) const ALL: [Self; 16] = [
         Self::Saved,
         Self::SavedByNewerVersion,
         Self::OneOfTwoSavesWon,
@@ -79,6 +94,11 @@ impl Effect {
         Self::StartedAlone,
         Self::ReplacedWithRejectedSettings,
         Self::LockHadSeveralHolders,
+        Self::EncryptedAlone,
+        Self::Rotated,
+        Self::RewrapRefused,
+        Self::Rewrapped,
+        Self::Retired,
     ];
 }
 
@@ -104,6 +124,15 @@ impl World {
             Step::PutInvalid => self.put_invalid().await,
             Step::Undo => self.undo().await,
             Step::Upload => self.upload().await,
+            Step::AddRow => {
+                let index = self.any_machine();
+                self.add_row(index).await;
+            }
+            Step::RotateAndRewrap => self.rotate_and_rewrap().await,
+            Step::RewrapAndRetire => {
+                self.rewrap_and_retire().await;
+            }
+            Step::ReplaceKey => self.replace_key().await,
             Step::Kill => self.kill_any().await,
             Step::KillDuringSave => self.kill_during_save().await,
             Step::KillDuringUpload => self.kill_during_upload().await,

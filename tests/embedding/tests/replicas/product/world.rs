@@ -12,6 +12,7 @@ use super::{
     model,
     oracle::{Oracle, Use},
     protocol::{Arguments, Event, Reply, Request, Running},
+    rows::Rows,
     settings::Version,
     steps::Effect,
 };
@@ -28,6 +29,7 @@ pub(super) struct World {
     pub(super) oracle: Oracle,
     pub(super) open_form: Option<OpenForm>,
     pub(super) uploads: Vec<Upload>,
+    pub(super) rows: Rows,
     pub(super) effects: BTreeSet<Effect>,
     /// All settings that an instance has used.
     used: mpsc::Receiver<Use>,
@@ -72,6 +74,7 @@ impl World {
             oracle: Oracle::default(),
             open_form: None,
             uploads: Vec::new(),
+            rows: Rows::default(),
             effects: BTreeSet::new(),
             used,
             uses,
@@ -79,6 +82,9 @@ impl World {
             site,
         };
         world.run_all().await;
+        for index in MACHINES {
+            world.add_row(index).await;
+        }
         world
     }
 
@@ -102,6 +108,9 @@ impl World {
             );
         }
         self.assert_one_certificate().await;
+        for index in MACHINES {
+            self.assert_rows_readable(index).await;
+        }
         let now = SystemTime::now();
         until("the job", async || self.holders.has_work_since(now)).await;
         for index in MACHINES {
