@@ -6,6 +6,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, SHA256, digest};
 use rustls_pki_types::{CertificateDer, ServerName, pem::PemObject as _};
 use x509_parser::{
     prelude::{FromDer as _, GeneralName, X509Certificate},
@@ -39,6 +40,8 @@ pub struct CertificateInfo {
     pub serial: String,
     /// SHA-256 of the certificate, hexadecimal.
     pub fingerprint: String,
+    /// SHA-1 of the certificate, hexadecimal. Windows finds certificates by it.
+    pub thumbprint: String,
     /// Identifies the key pair: SHA-256 of the public key (SubjectPublicKeyInfo), hexadecimal.
     pub key_id: String,
     /// Whether it is the certificate of a CA.
@@ -290,6 +293,7 @@ impl CertificateInfo {
             not_after: time(parsed.validity().not_after.timestamp()),
             serial: hex::encode(parsed.raw_serial()),
             fingerprint: sha256(der),
+            thumbprint: hex::encode(digest(&SHA1_FOR_LEGACY_USE_ONLY, der)),
             key_id: sha256(parsed.public_key().raw),
             is_ca: parsed.is_ca(),
             public_key: parsed.public_key().raw.to_vec(),
@@ -343,8 +347,7 @@ fn weakness(parsed: &X509Certificate<'_>) -> Option<String> {
 }
 
 fn sha256(bytes: &[u8]) -> String {
-    let digest = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, bytes);
-    hex::encode(digest)
+    hex::encode(digest(&SHA256, bytes))
 }
 
 fn time(seconds: i64) -> SystemTime {

@@ -14,15 +14,17 @@
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
-mod ber;
+pub mod ber;
 mod browser;
 mod chain;
+mod encryption;
 mod error;
 mod file;
 mod key;
 mod key_uri;
 #[cfg(feature = "keystore")]
 pub mod keystore;
+mod message;
 mod pair;
 mod path;
 mod pem;
@@ -33,10 +35,12 @@ mod signature;
 mod verify;
 
 pub use chain::{CertificateChain, CertificateInfo};
+pub use encryption::{EncryptionProblem, encryption_problems};
 pub use error::CertificateError;
 pub use file::CertificateFile;
 pub use key::PrivateKey;
 pub use key_uri::KeyUri;
+pub use message::message_to_der;
 pub use pair::KeyedCertificate;
 pub use pem::pem;
 pub use revocation::{RevocationList, Revoked};

@@ -1,7 +1,7 @@
 //! `holdfast.v1.Certificates`: imports, issues, requests and revokes certificates of services.
 //!
 //! Issuing requires the right to write the service CA's keys too, since clients trust whatever it signs; the same holds
-//! for certificates that a command of the nodes obtains. Renewals repeat what was [approved](approval).
+//! for certificates that a command of the nodes obtains. Renewals repeat what was [approved](super::approval).
 
 mod template;
 
@@ -28,7 +28,6 @@ use tonic::{Request, Response, Status};
 
 use self::template::parse;
 use crate::features::certificates::{
-    approval,
     change::{Change, Origin},
     plan::{self, Planner, Selection},
     stored,
@@ -164,20 +163,28 @@ impl CertificatesService {
         write.origin.note = std::mem::take(&mut request.note);
         let name = write.name.clone();
         self.context.barrier(write.deadline).await?;
-        let template = self
-            .context
-            .read(|state| template::requested(state, &name, &request, source))?;
-        write.is_issued = approval::is_needed(&template.settings);
+        let (mut template, default_usages) = self.context.read(|state| {
+            let template = template::requested(state, &name, &request, source)?;
+            let default_usages = template::default_usages(state, &name, &template);
+            Ok::<_, Status>((template, default_usages))
+        })?;
+        write.is_issued = template.settings.renews_automatically();
         write.only_new = request.only_new;
-        if template.has_options() {
+        let require_options = || {
             let what = "a subject, a usage or this key size";
-            cluster_version::require(
-                &self.context,
-                cluster_version::CERTIFICATE_OPTIONS,
-                what,
-                write.deadline,
-            )
-            .await?;
+            let version = cluster_version::CERTIFICATE_OPTIONS;
+            cluster_version::require(&self.context, version, what, write.deadline)
+        };
+        if template.has_options() {
+            require_options().await?;
+        }
+        if let Some(usages) = default_usages {
+            match require_options().await {
+                Ok(()) => template.profile.usages = usages,
+                // Older nodes would renew it without them, and the caller has not asked for them.
+                Err(status) if Reason::NotPossible.is_of(&status) => {}
+                Err(status) => return Err(status),
+            }
         }
         self.write(write, move |planner| match source {
             CertificateSource::Issue => planner.issue(&name, &template),

@@ -8,18 +8,12 @@
 use holdfast_core::State;
 use holdfast_kernel::status::Reason;
 use holdfast_model::certificate::{
-    CertificateName, CertificatePart as Part, CertificateSettings, CertificateSource, Template,
-    approval_key,
+    CertificateName, CertificatePart as Part, Template, approval_key,
 };
 use holdfast_proto::{Key, Value};
 use tonic::Status;
 
 use super::{change::Change, stored};
-
-/// Whether the cluster obtains certificates with these settings by itself.
-pub(crate) fn is_needed(settings: &CertificateSettings) -> bool {
-    settings.source == CertificateSource::Issue || settings.issuer.is_some()
-}
 
 /// The settings, if they are as they were approved.
 pub(crate) fn template(state: &State, name: &CertificateName) -> Option<Template> {

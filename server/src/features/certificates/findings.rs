@@ -48,7 +48,7 @@ pub(super) fn not_renewed(state: &State) -> impl Iterator<Item = Finding> {
 /// The command that lets the cluster renew a certificate again.
 fn lacking_approval(state: &State, name: &CertificateName) -> Option<String> {
     let settings = stored::settings(state, name)?;
-    let is_needed = approval::is_needed(&settings) && settings.purpose != CertificatePurpose::Ca;
+    let is_needed = settings.renews_automatically() && settings.purpose != CertificatePurpose::Ca;
     if !is_needed || approval::check(state, name, CertificatePart::Settings).is_ok() {
         return None;
     }

@@ -89,6 +89,11 @@ impl CertificateSettings {
         format::read(json).map_err(|error| CertificateError::Settings(error.to_string()))
     }
 
+    /// Whether the cluster obtains the next version by itself, from the service CA or from an issuer's command.
+    pub fn renews_automatically(&self) -> bool {
+        self.source == CertificateSource::Issue || self.issuer.is_some()
+    }
+
     /// As JSON.
     pub fn to_json(&self) -> String {
         format::write(self)
@@ -104,7 +109,8 @@ pub struct CertificateProfile {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub subject: String,
     /// The extended key usages: `server`, `client`, `document-encryption`, `email`, `code-signing`, or an object
-    /// identifier. Empty: for TLS `server` and `client`, otherwise none.
+    /// identifier. Empty: for TLS `server` and `client`, otherwise none. An encryption certificate that is issued for the
+    /// first time gets `document-encryption` and `email`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub usages: Vec<String>,
 }

@@ -95,6 +95,7 @@ const VARYING: &[&str] = &[
     "sha256",
     "signing_request",
     "state_hash",
+    "thumbprint",
     "token",
     "bytes",
     "index",

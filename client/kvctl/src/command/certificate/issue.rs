@@ -100,7 +100,7 @@ struct Subject {
     fields: Option<String>,
 
     /// Extended key usages: server, client, document-encryption, email, code-signing or object identifiers [default: as
-    /// before, or for tls server,client]
+    /// before, or for tls server,client, or for an issued encryption certificate document-encryption,email]
     #[arg(long, value_name = "USAGE", value_delimiter = ',')]
     usage: Vec<String>,
 

@@ -54,6 +54,7 @@ impl Show {
                 line("valid until", &at(info.not_after))?;
                 line("serial", &info.serial)?;
                 line("SHA-256", &info.fingerprint)?;
+                line("thumbprint", &format!("{} · SHA-1", info.thumbprint))?;
                 line("key id", &info.key_id)?;
                 let certificates = chain.certificates().len() as u64;
                 line("chain", &count(certificates, "certificate"))?;
@@ -138,6 +139,7 @@ fn chain_json(chain: &CertificateChain) -> Json {
         "expires_at": at(info.not_after),
         "serial": info.serial,
         "sha256": info.fingerprint,
+        "thumbprint": info.thumbprint,
         "key_id": info.key_id,
     })
 }

@@ -3,8 +3,8 @@
 use holdfast_core::State;
 use holdfast_kernel::status::invalid;
 use holdfast_model::certificate::{
-    CertificateName, CertificatePurpose as Purpose, CertificateSource as Source, KeyAlgorithm,
-    Template, service_ca,
+    CertificateName, CertificatePurpose as Purpose, CertificateSettings,
+    CertificateSource as Source, KeyAlgorithm, Template, service_ca,
 };
 use holdfast_pki::CertificateError;
 use holdfast_proto::v1;
@@ -87,6 +87,23 @@ pub(super) fn requested(
         ));
     }
     Ok(template)
+}
+
+/// The usages for an encryption certificate that is issued for the first time, unless it has others. PowerShell requires
+/// the first, and programs for S/MIME then require the second. They are stored, so earlier certificates renew as they were.
+pub(super) fn default_usages(
+    state: &State,
+    name: &CertificateName,
+    template: &Template,
+) -> Option<Vec<String>> {
+    let is_issued_for_encryption = |settings: &CertificateSettings| {
+        settings.purpose == Purpose::Encryption && settings.source == Source::Issue
+    };
+    let is_renewal =
+        approval::template(state, name).is_some_and(|it| is_issued_for_encryption(&it.settings));
+    let is_first = is_issued_for_encryption(&template.settings) && !is_renewal;
+    (is_first && template.profile.usages.is_empty())
+        .then(|| ["document-encryption", "email"].map(str::to_owned).into())
 }
 
 pub(super) fn reserved_for_ca(name: &CertificateName) -> Status {

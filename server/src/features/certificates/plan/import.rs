@@ -6,8 +6,8 @@ use holdfast_model::certificate::{
     CertificateSource as Source, Template,
 };
 use holdfast_pki::{
-    CertificateChain, CertificateError, CertificateFile, KeyUri, KeyedCertificate, PrivateKey,
-    Usage,
+    CertificateChain, CertificateError, CertificateFile, EncryptionProblem, KeyUri,
+    KeyedCertificate, PrivateKey, Usage, encryption_problems,
 };
 use holdfast_proto::{Revision, Value};
 use holdfast_seal::SecretBytes;
@@ -55,15 +55,19 @@ impl Planner<'_> {
         (settings.purpose, settings.valid_seconds) = (purpose.unwrap_or(settings.purpose), 0);
         let is_expired = chain.info().not_after <= self.now;
         let encrypts = settings.purpose == Purpose::Encryption && !is_expired;
-        let revival = self.check_revival(name, &chain, encrypts, reuses_retired)?;
+        let mut key_warnings =
+            Vec::from_iter(self.check_revival(name, &chain, encrypts, reuses_retired)?);
+        if settings.purpose == Purpose::Encryption {
+            key_warnings.extend(self.check_encryption(name, &chain)?);
+        }
         if settings.purpose == Purpose::Encryption && is_expired {
             let expired = KeyedCertificate::new(chain, key).map_err(invalid)?;
             let mut change = self.import_expired(name, &expired, &template, was_encryption)?;
-            change.warnings.extend(revival);
+            change.warnings.extend(key_warnings);
             return Ok(change);
         }
         let (chain, mut warnings) = self.examine(name, chain, settings)?;
-        warnings.extend(revival);
+        warnings.extend(key_warnings);
         let is_tls_assumed = purpose.is_none() && settings.purpose == Purpose::Tls;
         if is_tls_assumed && may_be_for_data(&chain) {
             warnings.push(
@@ -78,6 +82,20 @@ impl Planner<'_> {
         )?;
         change.warnings.extend(warnings);
         Ok(change)
+    }
+
+    /// Refuses a key that cannot encrypt. The other problems are warnings, because the key may be needed for existing data.
+    fn check_encryption(
+        &self,
+        name: &CertificateName,
+        chain: &CertificateChain,
+    ) -> Result<Vec<String>, Status> {
+        let versions = stored::keyed_versions(self.state, name);
+        let problems = encryption_problems(chain, versions.iter().map(|(_, version)| version));
+        if problems.contains(&EncryptionProblem::Algorithm) {
+            return Err(invalid(EncryptionProblem::Algorithm));
+        }
+        Ok(problems.iter().map(ToString::to_string).collect())
     }
 
     /// The settings with which the pending request was made.
@@ -262,11 +280,6 @@ impl Planner<'_> {
             }
             _ => {}
         }
-        if settings.purpose == Purpose::Encryption && chain.info().public_key.starts_with(ED25519) {
-            return Err(invalid(
-                "an Ed25519 key can only sign; for encryption, use RSA or an elliptic curve such as P-256",
-            ));
-        }
         match chain.verify() {
             // Its key may be needed for existing data.
             Err(why) if settings.purpose == Purpose::Encryption => warnings.push(why.to_string()),
@@ -302,7 +315,9 @@ pub(super) fn losses(
     let has_any = wanted.iter().any(|usage| has.contains(usage));
     let lacking = wanted
         .iter()
-        .filter(|usage| !has.contains(usage) && (had.contains(usage) || !has_any));
+        .filter(|usage| !has.contains(usage) && (had.contains(usage) || !has_any))
+        // `encryption_problems` names this one.
+        .filter(|usage| **usage != Usage::Encryption);
     let mut warnings: Vec<_> = lacking
         .map(|usage| format!("the key usages of the new version do not allow {usage}"))
         .collect();
@@ -363,6 +378,3 @@ fn wanted(purpose: Purpose) -> &'static [Usage] {
         _ => &[],
     }
 }
-
-/// The start of such a public key, with the algorithm 1.3.101.112.
-const ED25519: &[u8] = &[0x30, 0x2A, 0x30, 5, 6, 3, 0x2B, 0x65, 0x70];

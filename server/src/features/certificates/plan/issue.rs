@@ -159,7 +159,7 @@ impl Planner<'_> {
         {
             return self.announce_next_ca();
         }
-        if approval::is_needed(settings) && *name != service_ca() {
+        if settings.renews_automatically() && *name != service_ca() {
             approval::check(self.state, name, Part::Settings)?;
         }
         match settings.source {
