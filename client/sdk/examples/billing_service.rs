@@ -66,7 +66,8 @@ impl Service {
             }
             Some(("open", text)) => {
                 let sealed = BASE64_STANDARD.decode(text)?;
-                self.decryptor.open(&sealed).await?.expose().clone()
+                let opened = self.decryptor.open_authenticated(&sealed).await?;
+                opened.expose().clone()
             }
             _ => format!("timeout: {} s", self.settings.load().timeout_seconds).into(),
         })

@@ -6,6 +6,7 @@ mod authority;
 mod differential;
 mod dotnet;
 mod encryption;
+mod envelopes;
 mod files;
 mod guide;
 mod keys;

@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 use super::{
     CertificateChain, CertificateLoadError, CertificateLoader, CertificateName, CertificatesClient,
     KeyedCertificate,
-    envelope::{self, EnvelopeError},
+    envelope::{self, Accepted, EnvelopeError},
     live::{Live, Usage, Version, VersionError, certificate_text},
 };
 use crate::{
@@ -35,10 +35,10 @@ use crate::{
 /// # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
 /// let name: CertificateName = "mail".parse()?;
 /// let encryptor = client.certificates().live_encryptor(name.clone()).open().await?;
-/// let message = encryptor.seal(b"only services with this certificate can read it").await?;
+/// let message = encryptor.seal_authenticated(b"only services with this certificate can read it").await?;
 ///
 /// let decryptor = client.certificates().decryptor(name, "read mail").open().await?;
-/// let plaintext = decryptor.open(&message).await?;
+/// let plaintext = decryptor.open_authenticated(&message).await?;
 /// # Ok(()) }
 /// ```
 #[derive(Clone)]
@@ -136,48 +136,55 @@ impl CertificateDecryptor {
     /// Decrypts data with the version with which it was encrypted, also an expired one. Fails once the cluster has denied the
     /// certificate to this identity.
     pub async fn open(&self, envelope: &[u8]) -> Result<Secret, DecryptionError> {
+        self.open_if(Accepted::All, envelope).await
+    }
+
+    /// Like [`open`](Self::open), but refuses data that someone could have changed; see [`envelope::open_authenticated`].
+    pub async fn open_authenticated(&self, envelope: &[u8]) -> Result<Secret, DecryptionError> {
+        self.open_if(Accepted::Authenticated, envelope).await
+    }
+
+    async fn open_if(
+        &self,
+        accepted: Accepted,
+        envelope: &[u8],
+    ) -> Result<Secret, DecryptionError> {
         let mirror = self.live.mirror();
         if mirror.is_denied() {
             let message = mirror.problem().unwrap_or_default();
             return Err(ReadError::Denied { message }.into());
         }
-        match self.open_with_known(envelope) {
+        match self.open_with_known(accepted, envelope) {
             Err(EnvelopeError::NoRecipient { .. }) => {
                 // Another node may have just encrypted it with a new certificate.
                 let newest = self.certificates.get(&self.name).await?;
                 if let Some(newest) = newest {
                     self.live.wait_for(newest.modified, TIMEOUT).await;
                 }
-                Ok(self.open_with_known(envelope)?)
+                Ok(self.open_with_known(accepted, envelope)?)
             }
             opened => Ok(opened?),
         }
     }
 
-    fn open_with_known(&self, data: &[u8]) -> Result<Secret, EnvelopeError> {
+    /// Lost versions always take part, because one may have the serial number of another version.
+    fn open_with_known(&self, accepted: Accepted, data: &[u8]) -> Result<Secret, EnvelopeError> {
         let versions = self.live.load();
-        let lost: Vec<_>;
-        let (plaintext, version) = match envelope::open_by(versions.value.iter(), data) {
-            Err(EnvelopeError::NoRecipient { .. }) => {
-                let parse = |key: &HeldKey| {
-                    KeyedCertificate::from_pem(key.certificate().as_bytes(), key.secret().expose())
-                };
-                let is_lost = |id: &KeyId| {
-                    let mut known = versions.certificates.iter();
-                    !known.any(
-                        |it| matches!(id, KeyId::Certificate(_, held) if *held == it.fingerprint),
-                    )
-                };
-                let held = self.held.load();
-                lost = held
-                    .iter()
-                    .filter(|(id, _)| is_lost(id))
-                    .flat_map(|(_, key)| parse(key))
-                    .collect();
-                envelope::open_by(versions.value.iter().chain(&lost), data)?
-            }
-            opened => opened?,
+        let parse = |key: &HeldKey| {
+            KeyedCertificate::from_pem(key.certificate().as_bytes(), key.secret().expose())
         };
+        let is_lost = |id: &KeyId| {
+            let mut known = versions.certificates.iter();
+            !known.any(|it| matches!(id, KeyId::Certificate(_, held) if *held == it.fingerprint))
+        };
+        let held = self.held.load();
+        let lost: Vec<_> = held
+            .iter()
+            .filter(|(id, _)| is_lost(id))
+            .flat_map(|(_, key)| parse(key))
+            .collect();
+        let (plaintext, version) =
+            envelope::open_by(versions.value.iter().chain(&lost), accepted, data)?;
         self.live.note_use(&version.chain().info().fingerprint);
         Ok(plaintext)
     }

@@ -10,6 +10,7 @@ use super::{
     CertificateChain, CertificateError, CertificateLoadError, CertificateLoader, CertificateName,
     CertificatePart, CertificatesClient, DecryptionError,
     envelope::{Encryptor, EnvelopeError},
+    key_retention::{self, KeyRetention},
     live::{Live, Version, VersionError, certificate_text},
 };
 use crate::{
@@ -35,13 +36,18 @@ pub struct CertificateEncryptor {
     /// `None`: the certificate was destroyed.
     live: Arc<Live<Option<Encryptor>>>,
     marks: KeyMarks,
+    retention: Arc<KeyRetention>,
     _task: Arc<JoinSet<()>>,
 }
 
 impl CertificatesClient {
     /// Reads the version in use once, for a program that ends soon. A service uses [`live_encryptor`](Self::live_encryptor).
+    /// Both refuse a certificate whose private key [the next renewal drops](EnvelopeError::KeyNotKept).
     pub async fn encryptor(&self, name: &CertificateName) -> Result<Encryptor, DecryptionError> {
         let found = self.get(name).await?;
+        if let Some(Ok(settings)) = found.as_ref().map(|found| &found.settings) {
+            key_retention::check(name, settings)?;
+        }
         let chain = found.and_then(|found| found.chain);
         let chain = chain.ok_or_else(|| DecryptionError::Missing(name.clone()))?;
         Ok(Encryptor::new(chain.map_err(EnvelopeError::from)?)?)
@@ -77,11 +83,14 @@ impl CertificateLoader<CertificateEncryptor> {
             )
             .await;
             let marks = keys.marks().clone();
-            let live = Live::open(self.source, Arc::new(build)).await?;
+            let live = Live::open(source.clone(), Arc::new(build)).await?;
             // Also if the start fails, because the cluster may have lost the whole certificate.
             remember(&name, live.mirror(), &mut keys).await;
             keys.review_at_start(live.mirror()).await;
-            let trial = live.load().value.as_ref().map(|it| it.seal(&[]));
+            let retention = KeyRetention::open(source, live.mirror().origin()).await;
+            let is_kept = retention.check_at_start(source).await;
+            let encryptor = live.load().value.clone();
+            let trial = encryptor.map(|it| is_kept.and_then(|()| it.seal(&[])));
             match trial {
                 None if keys.absent().is_empty() => Err(CertificateLoadError::Missing { name }),
                 // The service can do its other work until the lost certificate or the renewal arrives.
@@ -96,6 +105,7 @@ impl CertificateLoader<CertificateEncryptor> {
                         name,
                         live: Arc::new(live),
                         marks,
+                        retention: Arc::new(retention),
                         _task: Arc::new(task),
                     })
                 }
@@ -109,7 +119,8 @@ impl CertificateLoader<CertificateEncryptor> {
 }
 
 impl CertificateEncryptor {
-    /// Encrypts data. Fails if the certificate has expired, was destroyed, or is denied to this identity.
+    /// Encrypts data. Fails if the certificate has expired, was destroyed, is denied to this identity, or has become one
+    /// whose private key the next renewal drops.
     pub async fn seal(&self, plaintext: &[u8]) -> Result<Vec<u8>, DecryptionError> {
         Ok(self.current().await?.seal(plaintext)?)
     }
@@ -129,6 +140,7 @@ impl CertificateEncryptor {
         if mirror.is_reverted() || mirror.is_denied() {
             return self.certificates.encryptor(&self.name).await;
         }
+        self.retention.check()?;
         let is_confirmed = key_marks::is_confirmed(mirror);
         let state = mirror.snapshot();
         let mut version = Arc::clone(&self.live.load());

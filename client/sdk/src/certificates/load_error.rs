@@ -33,7 +33,7 @@ pub enum CertificateLoadError {
         /// The reason.
         why: CertificateError,
     },
-    /// The certificate's key or its usage does not allow encryption.
+    /// The certificate's key, its usage or its purpose does not allow encryption.
     #[error("the certificate {name} cannot encrypt: {why}")]
     NotForEncryption {
         /// The name.

@@ -29,6 +29,8 @@ mod encryptor;
 #[cfg(feature = "envelopes")]
 pub mod envelope;
 mod issue;
+#[cfg(feature = "envelopes")]
+mod key_retention;
 mod live;
 mod load_error;
 mod loader;

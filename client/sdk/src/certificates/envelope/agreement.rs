@@ -11,10 +11,7 @@ use aws_lc_rs::{
 use cms::{
     cert::x509::spki::AlgorithmIdentifierOwned,
     content_info::CmsVersion,
-    enveloped_data::{
-        KeyAgreeRecipientIdentifier, KeyAgreeRecipientInfo, OriginatorIdentifierOrKey,
-        OriginatorPublicKey, RecipientEncryptedKey, UserKeyingMaterial,
-    },
+    enveloped_data::{OriginatorIdentifierOrKey, OriginatorPublicKey, UserKeyingMaterial},
 };
 use der::{
     Any, Encode as _, Sequence,
@@ -23,9 +20,10 @@ use der::{
 use zeroize::Zeroizing;
 
 use super::{
-    EnvelopeError,
+    EnvelopeError, algorithm_name,
     content::SymmetricKey,
     key_wrap::{self, KeyWrap},
+    recipient_info::{KeyAgreement, WrappedKey},
 };
 use crate::certificates::PrivateKey;
 
@@ -42,11 +40,7 @@ struct SharedInfo {
 
 /// Encrypts a key for the owner of `public_key` (SubjectPublicKeyInfo, DER). `None` if that is on no
 /// supported curve.
-pub(super) fn encrypt(
-    public_key: &[u8],
-    recipient: KeyAgreeRecipientIdentifier,
-    key: &[u8],
-) -> Option<KeyAgreeRecipientInfo> {
+pub(super) fn encrypt(public_key: &[u8], recipient: Any, key: &[u8]) -> Option<KeyAgreement> {
     let (curve, scheme) = CURVES.into_iter().find(|(curve, _)| {
         ParsedPublicKey::try_from(UnparsedPublicKey::new(curve, public_key)).is_ok()
     })?;
@@ -61,7 +55,7 @@ pub(super) fn encrypt(
     };
     let (_, wrapping_key) = agree(&ephemeral, public_key, &scheme, None).ok()?;
     let ephemeral = ephemeral.compute_public_key().ok()?;
-    Some(KeyAgreeRecipientInfo {
+    Some(KeyAgreement {
         version: CmsVersion::V3,
         originator: OriginatorIdentifierOrKey::OriginatorKey(OriginatorPublicKey {
             algorithm: AlgorithmIdentifierOwned {
@@ -70,11 +64,11 @@ pub(super) fn encrypt(
             },
             public_key: BitString::from_bytes(ephemeral.as_ref()).ok()?,
         }),
-        ukm: None,
-        key_enc_alg: scheme,
-        recipient_enc_keys: vec![RecipientEncryptedKey {
-            rid: recipient,
-            enc_key: OctetString::new(key_wrap::wrap_aes256(&wrapping_key, key)?).ok()?,
+        user_keying_material: None,
+        algorithm: scheme,
+        keys: vec![WrappedKey {
+            recipient,
+            encrypted_key: OctetString::new(key_wrap::wrap_aes256(&wrapping_key, key)?).ok()?,
         }],
     })
 }
@@ -82,7 +76,7 @@ pub(super) fn encrypt(
 /// Decrypts a key.
 pub(super) fn decrypt(
     private_key: &PrivateKey,
-    sender: &KeyAgreeRecipientInfo,
+    sender: &KeyAgreement,
     encrypted: &[u8],
 ) -> Result<SymmetricKey, EnvelopeError> {
     let OriginatorIdentifierOrKey::OriginatorKey(ephemeral) = &sender.originator else {
@@ -95,8 +89,8 @@ pub(super) fn decrypt(
     let (key_wrap, wrapping_key) = agree(
         &private_key.ok_or(EnvelopeError::Damaged)?,
         ephemeral.public_key.raw_bytes(),
-        &sender.key_enc_alg,
-        sender.ukm.as_ref(),
+        &sender.algorithm,
+        sender.user_keying_material.as_ref(),
     )?;
     let key = key_wrap.unwrap(&wrapping_key, encrypted);
     key.ok_or(EnvelopeError::Damaged)
@@ -110,8 +104,12 @@ fn agree(
     user_keying_material: Option<&UserKeyingMaterial>,
 ) -> Result<(KeyWrap, SymmetricKey), EnvelopeError> {
     let hash = SCHEMES.into_iter().find(|(oid, _)| *oid == scheme.oid);
-    let (_, hash) = hash
-        .ok_or_else(|| EnvelopeError::Unsupported(format!("the key agreement {}", scheme.oid)))?;
+    let (_, hash) = hash.ok_or_else(|| {
+        EnvelopeError::Unsupported(format!(
+            "the key agreement {}",
+            algorithm_name::of(scheme.oid)
+        ))
+    })?;
     let damaged = |_| EnvelopeError::Format("its key agreement is incomplete".to_owned());
     let parameters = scheme.parameters.clone().unwrap_or_else(Any::null);
     let algorithm: AlgorithmIdentifierOwned = parameters.decode_as().map_err(damaged)?;
@@ -161,12 +159,14 @@ const CURVES: [(&agreement::Algorithm, ObjectIdentifier); 3] = [
 
 /// The schemes, and the hash with which each derives the key. Those of cofactor ECDH are the same on
 /// these curves, whose cofactor is 1.
-const SCHEMES: [(ObjectIdentifier, &digest::Algorithm); 8] = [
+const SCHEMES: [(ObjectIdentifier, &digest::Algorithm); 10] = [
     (ECDH_SHA_1, &digest::SHA1_FOR_LEGACY_USE_ONLY),
+    (ECDH_SHA_224, &digest::SHA224),
     (ECDH_SHA_256, &digest::SHA256),
     (ECDH_SHA_384, &digest::SHA384),
     (ECDH_SHA_512, &digest::SHA512),
     (COFACTOR_ECDH_SHA_1, &digest::SHA1_FOR_LEGACY_USE_ONLY),
+    (COFACTOR_ECDH_SHA_224, &digest::SHA224),
     (COFACTOR_ECDH_SHA_256, &digest::SHA256),
     (COFACTOR_ECDH_SHA_384, &digest::SHA384),
     (COFACTOR_ECDH_SHA_512, &digest::SHA512),
@@ -174,10 +174,12 @@ const SCHEMES: [(ObjectIdentifier, &digest::Algorithm); 8] = [
 
 const EC_PUBLIC_KEY: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.10045.2.1");
 const ECDH_SHA_1: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.133.16.840.63.0.2");
+const ECDH_SHA_224: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.132.1.11.0");
 const ECDH_SHA_256: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.132.1.11.1");
 const ECDH_SHA_384: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.132.1.11.2");
 const ECDH_SHA_512: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.132.1.11.3");
 const COFACTOR_ECDH_SHA_1: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.133.16.840.63.0.3");
+const COFACTOR_ECDH_SHA_224: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.132.1.14.0");
 const COFACTOR_ECDH_SHA_256: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.132.1.14.1");
 const COFACTOR_ECDH_SHA_384: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.132.1.14.2");
 const COFACTOR_ECDH_SHA_512: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.132.1.14.3");

@@ -11,7 +11,7 @@ use der::{
 };
 use zeroize::Zeroizing;
 
-use super::{EnvelopeError, content::DATA, encoding::Mac};
+use super::{EnvelopeError, algorithm_name, content::DATA, encoding::Mac};
 use crate::Secret;
 
 /// The encrypted data, and how to decrypt it.
@@ -36,19 +36,29 @@ impl AuthenticatedContent {
             AES_128_GCM => &aead::AES_128_GCM,
             AES_192_GCM => &aead::AES_192_GCM,
             AES_256_GCM => &aead::AES_256_GCM,
-            other => return Err(EnvelopeError::Unsupported(format!("the cipher {other}"))),
+            other => {
+                let what = format!(
+                    "the cipher {} in an envelope with a MAC",
+                    algorithm_name::of(other)
+                );
+                return Err(EnvelopeError::Unsupported(what));
+            }
         };
         let parameters = content
             .content_enc_alg
             .parameters
             .and_then(|it| it.decode_as::<Parameters>().ok());
-        let usual = parameters.filter(|it| {
-            it.tag_bytes == Some(TAG_BYTES) && mac.tag.len() == usize::from(TAG_BYTES)
-        });
-        let nonce = usual.and_then(|it| it.nonce.as_bytes().try_into().ok());
-        let nonce = nonce.ok_or_else(|| {
-            EnvelopeError::Unsupported("unusual parameters of AES-GCM".to_owned())
-        })?;
+        let parameters =
+            parameters.ok_or_else(|| EnvelopeError::Format("it has no nonce".to_owned()))?;
+        let unsupported = |what: &str, bytes: &[u8]| {
+            EnvelopeError::Unsupported(format!("AES-GCM with a {what} of {} bytes", bytes.len()))
+        };
+        // Like OpenSSL, it takes the real length of the tag, and not the one in the parameters.
+        if mac.tag.len() != usize::from(TAG_BYTES) {
+            return Err(unsupported("tag", &mac.tag));
+        }
+        let nonce = parameters.nonce.as_bytes();
+        let nonce = nonce.try_into().map_err(|_| unsupported("nonce", nonce))?;
         let mut ciphertext = content
             .encrypted_content
             .map(|it| it.into_bytes().into_vec())

@@ -14,7 +14,7 @@ use der::{
 };
 use zeroize::Zeroizing;
 
-use super::EnvelopeError;
+use super::{EnvelopeError, algorithm_name};
 use crate::Secret;
 
 /// A key for the data or for another key. Wiped when dropped.
@@ -36,7 +36,13 @@ impl EncryptedContent {
             AES_192_CBC => (&cipher::AES_192, 24),
             AES_256_CBC => (&cipher::AES_256, 32),
             DES_EDE3_CBC => (TRIPLE_DES, 24),
-            other => return Err(EnvelopeError::Unsupported(format!("the cipher {other}"))),
+            other => {
+                let what = format!(
+                    "the cipher {} in an envelope without a MAC",
+                    algorithm_name::of(other)
+                );
+                return Err(EnvelopeError::Unsupported(what));
+            }
         };
         let parameters = content.content_enc_alg.parameters;
         let iv = parameters.and_then(|iv| iv.decode_as::<OctetString>().ok());

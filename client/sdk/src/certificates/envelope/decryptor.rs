@@ -1,6 +1,6 @@
 //! Decrypts data with any version of a certificate.
 
-use super::{EnvelopeError, open};
+use super::{EnvelopeError, open, open_authenticated};
 use crate::{Secret, certificates::KeyedCertificate};
 
 /// Decrypts data that was encrypted with any version of a certificate, also an expired one.
@@ -18,6 +18,11 @@ impl Decryptor {
     /// Decrypts data with the version with which it was encrypted.
     pub fn open(&self, envelope: &[u8]) -> Result<Secret, EnvelopeError> {
         open(self.versions.iter(), envelope)
+    }
+
+    /// Like [`open`](Self::open), but refuses data that someone could have changed; see [`open_authenticated`].
+    pub fn open_authenticated(&self, envelope: &[u8]) -> Result<Secret, EnvelopeError> {
+        open_authenticated(self.versions.iter(), envelope)
     }
 
     /// All versions of the certificate.

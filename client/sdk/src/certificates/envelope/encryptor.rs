@@ -2,6 +2,7 @@
 
 use std::time::SystemTime;
 
+use holdfast_pki::{EncryptionProblem, encryption_problems};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use super::{EnvelopeError, seal, seal_authenticated};
@@ -17,8 +18,6 @@ impl Encryptor {
     /// Refuses a certificate that has expired or is not for encryption.
     pub fn new(chain: CertificateChain) -> Result<Self, EnvelopeError> {
         check(&chain, SystemTime::now())?;
-        // Refuses keys that cannot encrypt.
-        seal(&chain, &[])?;
         Ok(Self { chain })
     }
 
@@ -56,12 +55,9 @@ fn check(chain: &CertificateChain, now: SystemTime) -> Result<(), EnvelopeError>
         let at = certificate.validity().not_after.to_string();
         return Err(CertificateError::Expired { subject, at }.into());
     }
-    // Without this extension, a key may be used for everything. Many authorities put keyEncipherment
-    // into certificates with elliptic curve keys, too.
-    match certificate.key_usage() {
-        Ok(Some(usage)) if !usage.value.key_encipherment() && !usage.value.key_agreement() => {
-            Err(EnvelopeError::Usage { subject })
-        }
-        _ => Ok(()),
+    match encryption_problems(chain, []).first() {
+        Some(EncryptionProblem::Algorithm) => Err(EnvelopeError::Algorithm { subject }),
+        Some(EncryptionProblem::Usage) => Err(EnvelopeError::Usage { subject }),
+        Some(EncryptionProblem::SharedSerial { .. }) | None => Ok(()),
     }
 }

@@ -1,7 +1,7 @@
 //! Why data could not be encrypted or decrypted.
 
 use super::Recipient;
-use crate::certificates::CertificateError;
+use crate::certificates::{CertificateError, CertificateName, CertificatePurpose};
 
 /// Why data could not be encrypted or decrypted. Never contains any of the data or of a key.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -12,8 +12,8 @@ pub enum EnvelopeError {
     Certificate(#[from] CertificateError),
     /// The certificate must not be used for encryption.
     #[error(
-        "the certificate for {subject} is not for encryption: its key usage has neither \
-         keyEncipherment nor keyAgreement; request one that has"
+        "the certificate for {subject} is not for encryption: its key usage has none of \
+         keyEncipherment, dataEncipherment and keyAgreement; request one that has"
     )]
     Usage {
         /// The certificate's subject.
@@ -39,8 +39,8 @@ pub enum EnvelopeError {
     Format(String),
     /// An envelope with an algorithm or a type that is not supported.
     #[error(
-        "the data was encrypted with {0}, which is not supported; encrypt it again with AES-256-CBC, \
-         and with RSA-OAEP or ECDH"
+        "the data was encrypted with {0}, which is not supported; encrypt it again with AES-256-GCM or \
+         AES-256-CBC, and with ECDH or with RSA-OAEP that uses SHA-256 for both hash and mask"
     )]
     Unsupported(String),
     /// None of the certificates is a recipient.
@@ -61,6 +61,33 @@ pub enum EnvelopeError {
          private key; fetch it again from its source"
     )]
     Damaged,
+    /// The cluster renews the certificate by itself, and then drops its private key.
+    #[error(
+        "the certificate {name} has the purpose {} and renews automatically, so the next renewal drops the key that \
+         would decrypt the data; issue a separate certificate with the purpose encryption",
+        purpose.as_str()
+    )]
+    KeyNotKept {
+        /// The certificate's name.
+        name: CertificateName,
+        /// What it is stored for.
+        purpose: CertificatePurpose,
+    },
+    /// Several keys fit the envelope, and give different data.
+    #[error(
+        "the data was encrypted for {recipient}, but several versions with different keys have that serial number or \
+         identifier, and their results differ; decrypt the data with the right version alone"
+    )]
+    Ambiguous {
+        /// How the envelope names the certificate.
+        recipient: Recipient,
+    },
+    /// [`open_authenticated`](super::open_authenticated) was given another kind of envelope.
+    #[error(
+        "the data is not authenticated, so someone may have changed it; fetch it again from its source, which must \
+         encrypt it with AES-GCM"
+    )]
+    NotAuthenticated,
 }
 
 fn list(recipients: &[Recipient]) -> String {

@@ -11,7 +11,7 @@ use der::asn1::ObjectIdentifier;
 use zeroize::Zeroizing;
 
 use super::{
-    EnvelopeError,
+    EnvelopeError, algorithm_name,
     content::{SymmetricKey, TRIPLE_DES},
 };
 
@@ -29,7 +29,10 @@ impl KeyWrap {
             AES_128_WRAP => Ok(Self::Aes128),
             AES_256_WRAP => Ok(Self::Aes256),
             TRIPLE_DES_WRAP => Ok(Self::TripleDes),
-            other => Err(EnvelopeError::Unsupported(format!("the key wrap {other}"))),
+            other => Err(EnvelopeError::Unsupported(format!(
+                "the key wrap {}",
+                algorithm_name::of(other)
+            ))),
         }
     }
 

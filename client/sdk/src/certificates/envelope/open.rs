@@ -6,24 +6,49 @@ use super::{
 };
 use crate::{Secret, certificates::KeyedCertificate};
 
-/// Decrypts data with the certificate for which it was encrypted. Accepts DER, PEM and S/MIME.
+/// Decrypts data with the certificate for which it was encrypted. Accepts DER, BER, PEM and S/MIME.
 ///
 /// The certificates may have expired. If the envelope names none of them, their keys are tried, because a
 /// certificate may have been renewed with the same key. That is impossible for PKCS#1 v1.5, with which a
-/// wrong key is not noticed.
+/// wrong key is not noticed. If it names several, their results [must not differ](EnvelopeError::Ambiguous).
+///
+/// It also accepts data that is not authenticated. For data of [`seal_authenticated`](super::seal_authenticated), use
+/// [`open_authenticated`].
 pub fn open<'c>(
     certificates: impl Iterator<Item = &'c KeyedCertificate>,
     envelope: &[u8],
 ) -> Result<Secret, EnvelopeError> {
-    open_by(certificates, envelope).map(|(plaintext, _)| plaintext)
+    open_by(certificates, Accepted::All, envelope).map(|(plaintext, _)| plaintext)
+}
+
+/// Like [`open`], but only for AES-GCM, so that every change of the data is noticed.
+///
+/// An envelope states its own cipher. Whoever can change it can relabel it as AES-CBC, which [`open`] decrypts without
+/// any check of the content.
+pub fn open_authenticated<'c>(
+    certificates: impl Iterator<Item = &'c KeyedCertificate>,
+    envelope: &[u8],
+) -> Result<Secret, EnvelopeError> {
+    open_by(certificates, Accepted::Authenticated, envelope).map(|(plaintext, _)| plaintext)
+}
+
+/// Which envelopes are decrypted.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::certificates) enum Accepted {
+    All,
+    Authenticated,
 }
 
 /// Like [`open`], and returns the certificate that was used.
 pub(in crate::certificates) fn open_by<'c>(
     certificates: impl Iterator<Item = &'c KeyedCertificate>,
+    accepted: Accepted,
     envelope: &[u8],
 ) -> Result<(Secret, &'c KeyedCertificate), EnvelopeError> {
     let envelope = encoding::read(envelope)?;
+    if accepted == Accepted::Authenticated && envelope.mac.is_none() {
+        return Err(EnvelopeError::NotAuthenticated);
+    }
     let (key_bytes, decrypt): (_, Decrypt) = match envelope.mac {
         Some(mac) => {
             let content = AuthenticatedContent::new(envelope.content, mac)?;
@@ -54,16 +79,27 @@ pub(in crate::certificates) fn open_by<'c>(
     if !is_named {
         candidates = pairs(&|key, _| key.is_authenticated());
     }
+    let mut opened: Option<(Secret, &KeyedCertificate)> = None;
     let mut failure = None;
-    for (key, certificate) in candidates {
-        let key = key.decrypt(certificate.key(), key_bytes);
-        match key.and_then(|key| decrypt(&key)) {
-            Ok(plaintext) => return Ok((plaintext, certificate)),
-            Err(error) => failure = Some(error),
+    for (encrypted, certificate) in candidates {
+        let key = encrypted.decrypt(certificate.key(), key_bytes);
+        match (key.and_then(|key| decrypt(&key)), &opened) {
+            (Ok(plaintext), _) if encrypted.is_authenticated() => {
+                return Ok((plaintext, certificate));
+            }
+            // With PKCS#1 v1.5 and CBC, a wrong key gives other data for one envelope in 256.
+            (Ok(plaintext), None) => opened = Some((plaintext, certificate)),
+            (Ok(plaintext), Some((first, _))) if plaintext.expose() == first.expose() => {}
+            (Ok(_), Some(_)) => {
+                let recipient = encrypted.recipient();
+                return Err(EnvelopeError::Ambiguous { recipient });
+            }
+            (Err(error), _) => failure = Some(error),
         }
     }
-    match failure {
-        Some(error) if is_named => Err(error),
+    match (opened, failure) {
+        (Some(opened), _) => Ok(opened),
+        (None, Some(error)) if is_named => Err(error),
         _ => Err(EnvelopeError::NoRecipient {
             certificates: certificates.len(),
             recipients: keys.into_iter().map(EncryptedKey::recipient).collect(),
@@ -78,7 +114,7 @@ pub fn recipients(envelope: &[u8]) -> Result<Vec<Recipient>, EnvelopeError> {
     Ok(keys.into_iter().map(EncryptedKey::recipient).collect())
 }
 
-/// Whether [`open`] notices every change of this envelope. A service that writes only such envelopes should refuse others.
+/// Whether [`open`] notices every change of this envelope. [`open_authenticated`] refuses the others.
 pub fn is_authenticated(envelope: &[u8]) -> Result<bool, EnvelopeError> {
     Ok(encoding::read(envelope)?.mac.is_some())
 }

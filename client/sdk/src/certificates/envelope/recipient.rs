@@ -2,21 +2,20 @@
 
 use std::fmt;
 
-use aws_lc_rs::digest;
-use cms::{
-    cert::IssuerAndSerialNumber,
-    enveloped_data::{
-        KeyAgreeRecipientIdentifier, KeyAgreeRecipientInfo, KeyTransRecipientInfo,
-        RecipientEncryptedKey, RecipientIdentifier, RecipientInfo, RecipientInfos,
-    },
-};
-use der::Encode as _;
+use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
+use der::{Any, Encode as _};
+use holdfast_pki::ber::{Element, SEQUENCE};
 use x509_parser::{
-    prelude::{FromDer as _, ParsedExtension, X509Certificate},
+    prelude::{FromDer as _, X509Certificate},
     x509::X509Name,
 };
 
-use super::{EnvelopeError, agreement, content::SymmetricKey, transport};
+use super::{
+    EnvelopeError, agreement,
+    content::SymmetricKey,
+    recipient_info::{KeyAgreement, KeyTransport, RecipientInfo, WrappedKey},
+    transport,
+};
 use crate::certificates::{CertificateChain, PrivateKey};
 
 /// For whom data was encrypted.
@@ -43,29 +42,27 @@ impl Recipient {
     /// Whether this is the owner of the first certificate of `chain`.
     pub fn matches(&self, chain: &CertificateChain) -> bool {
         match self {
-            Self::Certificate { issuer, serial } => {
-                *serial == chain.info().serial && *issuer == chain.info().issuer
-            }
-            Self::Key { identifier } => key_identifier(chain).as_ref() == Some(identifier),
+            Self::Certificate { issuer, serial } => chain.info().is_named(issuer, serial),
+            Self::Key { identifier } => key_identifiers(chain).contains(identifier),
             Self::Other => false,
         }
     }
 
-    fn certificate(id: &IssuerAndSerialNumber) -> Self {
-        let issuer = id.issuer.to_der().unwrap_or_default();
-        let issuer = X509Name::from_der(&issuer).map(|(_, name)| name.to_string());
-        // Without tag and length, which take a byte each.
-        let serial = id.serial_number.to_der().unwrap_or_default();
-        Self::Certificate {
-            issuer: issuer.unwrap_or_else(|_| id.issuer.to_string()),
-            serial: hex::encode(serial.get(2..).unwrap_or_default()),
+    /// From `IssuerAndSerialNumber`, or from a key identifier, which `read_key` finds.
+    fn read(name: &Any, read_key: fn(Element<'_>) -> Option<Vec<u8>>) -> Option<Self> {
+        let der = name.to_der().ok()?;
+        let (name, _) = Element::first(&der)?;
+        if name.tag != SEQUENCE {
+            let identifier = hex::encode(read_key(name)?);
+            return Some(Self::Key { identifier });
         }
-    }
-
-    fn key(identifier: &[u8]) -> Self {
-        Self::Key {
-            identifier: hex::encode(identifier),
-        }
+        let [issuer, serial] = name.children()?[..] else {
+            return None;
+        };
+        Some(Self::Certificate {
+            issuer: X509Name::from_der(issuer.raw).ok()?.1.to_string(),
+            serial: hex::encode(serial.content),
+        })
     }
 }
 
@@ -86,23 +83,23 @@ impl fmt::Display for Recipient {
 /// The key for the data, encrypted for one recipient.
 #[derive(Clone, Copy)]
 pub(super) enum EncryptedKey<'e> {
-    Transport(&'e KeyTransRecipientInfo),
-    Agreement(&'e KeyAgreeRecipientInfo, &'e RecipientEncryptedKey),
+    Transport(&'e KeyTransport),
+    Agreement(&'e KeyAgreement, &'e WrappedKey),
     Other,
 }
 
 impl<'e> EncryptedKey<'e> {
     /// One for each recipient.
-    pub(super) fn all(recipients: &'e RecipientInfos) -> Result<Vec<Self>, EnvelopeError> {
+    pub(super) fn all(recipients: &'e [RecipientInfo]) -> Result<Vec<Self>, EnvelopeError> {
         let mut keys = Vec::new();
-        for recipient in recipients.0.iter() {
+        for recipient in recipients {
             match recipient {
-                RecipientInfo::Ktri(one) => keys.push(Self::Transport(one)),
-                RecipientInfo::Kari(sender) => {
+                RecipientInfo::Transport(one) => keys.push(Self::Transport(one)),
+                RecipientInfo::Agreement(sender) => {
                     let one = |one| Self::Agreement(sender, one);
-                    keys.extend(sender.recipient_enc_keys.iter().map(one));
+                    keys.extend(sender.keys.iter().map(one));
                 }
-                _ => keys.push(Self::Other),
+                RecipientInfo::Other(_) => keys.push(Self::Other),
             }
         }
         if keys.len() > MAX_RECIPIENTS {
@@ -113,27 +110,21 @@ impl<'e> EncryptedKey<'e> {
     }
 
     pub(super) fn recipient(self) -> Recipient {
-        match self {
-            Self::Transport(one) => match &one.rid {
-                RecipientIdentifier::IssuerAndSerialNumber(id) => Recipient::certificate(id),
-                RecipientIdentifier::SubjectKeyIdentifier(id) => Recipient::key(id.0.as_bytes()),
-            },
-            Self::Agreement(_, one) => match &one.rid {
-                KeyAgreeRecipientIdentifier::IssuerAndSerialNumber(id) => {
-                    Recipient::certificate(id)
-                }
-                KeyAgreeRecipientIdentifier::RKeyId(id) => {
-                    Recipient::key(id.subject_key_identifier.0.as_bytes())
-                }
-            },
-            Self::Other => Recipient::Other,
-        }
+        let recipient = match self {
+            Self::Transport(one) => Recipient::read(&one.recipient, |key| key.octets()),
+            // A date may follow the identifier.
+            Self::Agreement(_, one) => {
+                Recipient::read(&one.recipient, |key| key.children()?.first()?.octets())
+            }
+            Self::Other => None,
+        };
+        recipient.unwrap_or(Recipient::Other)
     }
 
     /// Whether a wrong private key is noticed when the key is decrypted.
     pub(super) fn is_authenticated(self) -> bool {
         match self {
-            Self::Transport(one) => transport::is_authenticated(&one.key_enc_alg),
+            Self::Transport(one) => transport::is_authenticated(&one.algorithm),
             Self::Agreement(..) => true,
             Self::Other => false,
         }
@@ -148,35 +139,29 @@ impl<'e> EncryptedKey<'e> {
         match self {
             Self::Transport(one) => transport::decrypt(
                 private_key,
-                &one.key_enc_alg,
-                one.enc_key.as_bytes(),
+                &one.algorithm,
+                one.encrypted_key.as_bytes(),
                 key_bytes,
             ),
             Self::Agreement(sender, one) => {
-                agreement::decrypt(private_key, sender, one.enc_key.as_bytes())
+                agreement::decrypt(private_key, sender, one.encrypted_key.as_bytes())
             }
             Self::Other => Err(EnvelopeError::Damaged),
         }
     }
 }
 
-/// The subject key identifier of the certificate, or else the usual one for its key (RFC 5280, 4.2.1.2).
-fn key_identifier(chain: &CertificateChain) -> Option<String> {
-    let (_, certificate) = X509Certificate::from_der(chain.certificates().first()?).ok()?;
-    let stated =
-        certificate
-            .extensions()
-            .iter()
-            .find_map(|extension| match extension.parsed_extension() {
-                ParsedExtension::SubjectKeyIdentifier(id) => Some(hex::encode(id.0)),
-                _ => None,
-            });
-    let usual = || {
-        let key = &certificate.public_key().subject_public_key.data;
-        let digest = digest::digest(&digest::SHA1_FOR_LEGACY_USE_ONLY, key);
-        hex::encode(digest.as_ref())
+/// The subject key identifier of the certificate, and those that programs compute if it has none: SHA-1 of the key
+/// (RFC 5280, 4.2.1.2), or in .NET of the whole SubjectPublicKeyInfo.
+fn key_identifiers(chain: &CertificateChain) -> Vec<String> {
+    let Ok((_, certificate)) = X509Certificate::from_der(&chain.certificates()[0]) else {
+        return Vec::new();
     };
-    Some(stated.unwrap_or_else(usual))
+    let key = certificate.public_key();
+    let computed = [&key.subject_public_key.data[..], key.raw]
+        .map(|bytes| hex::encode(digest(&SHA1_FOR_LEGACY_USE_ONLY, bytes)));
+    let stated = holdfast_pki::key_identifier(&certificate).map(hex::encode);
+    stated.into_iter().chain(computed).collect()
 }
 
 /// Bounds the time that a hostile envelope can take.

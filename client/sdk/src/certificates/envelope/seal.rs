@@ -1,21 +1,16 @@
 //! Writes envelopes.
 
 use aws_lc_rs::rand;
-use cms::{
-    cert::IssuerAndSerialNumber,
-    content_info::CmsVersion,
-    enveloped_data::{
-        EncryptedContentInfo, KeyAgreeRecipientIdentifier, KeyTransRecipientInfo,
-        RecipientIdentifier, RecipientInfo, RecipientInfos,
-    },
-};
-use der::{Decode as _, asn1::OctetString};
+use cms::{content_info::CmsVersion, enveloped_data::EncryptedContentInfo};
+use der::{Any, Tag, asn1::OctetString};
+use holdfast_pki::ber::{self, INTEGER};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 use zeroize::Zeroizing;
 
 use super::{
     EnvelopeError, MAX_PLAINTEXT, agreement, authenticated, content,
     encoding::{self, Mac, Message},
+    recipient_info::{KeyTransport, RecipientInfo},
     transport,
 };
 use crate::certificates::{CertificateChain, CertificateError};
@@ -31,6 +26,7 @@ pub fn seal(chain: &CertificateChain, plaintext: &[u8]) -> Result<Vec<u8>, Envel
 }
 
 /// Like [`seal`] with AES-256-GCM, so that every change is noticed. OpenSSL 3 reads this, and .NET does not.
+/// Read it with [`open_authenticated`](super::open_authenticated).
 pub fn seal_authenticated(
     chain: &CertificateChain,
     plaintext: &[u8],
@@ -56,30 +52,29 @@ fn seal_with(
     let recipient = identifier(chain)?;
     let public_key = &chain.info().public_key;
     let recipient = match transport::encrypt(public_key, &*key) {
-        Some((key_enc_alg, encrypted)) => RecipientInfo::Ktri(KeyTransRecipientInfo {
+        Some((key_algorithm, encrypted)) => RecipientInfo::Transport(KeyTransport {
             version: CmsVersion::V0,
-            rid: RecipientIdentifier::IssuerAndSerialNumber(recipient),
-            key_enc_alg,
-            enc_key: OctetString::new(encrypted).map_err(|_| algorithm())?,
+            recipient,
+            algorithm: key_algorithm,
+            encrypted_key: OctetString::new(encrypted).map_err(|_| algorithm())?,
         }),
         None => {
-            let recipient = KeyAgreeRecipientIdentifier::IssuerAndSerialNumber(recipient);
             let agreement = agreement::encrypt(public_key, recipient, &*key);
-            RecipientInfo::Kari(agreement.ok_or_else(algorithm)?)
+            RecipientInfo::Agreement(agreement.ok_or_else(algorithm)?)
         }
     };
     let too_long = || EnvelopeError::TooLong(plaintext.len());
-    let recipients = RecipientInfos::try_from(vec![recipient]).map_err(|_| algorithm())?;
     let (content, mac) = encrypt(&*key).ok_or_else(too_long)?;
     encoding::write(Message {
-        recipients,
+        recipients: vec![recipient],
         content,
         mac,
     })
     .map_err(|_| too_long())
 }
 
-fn identifier(chain: &CertificateChain) -> Result<IssuerAndSerialNumber, EnvelopeError> {
+/// `IssuerAndSerialNumber`, byte for byte as in the certificate.
+fn identifier(chain: &CertificateChain) -> Result<Any, EnvelopeError> {
     let damaged = |why: String| CertificateError::Damaged {
         what: "certificate",
         why,
@@ -88,12 +83,7 @@ fn identifier(chain: &CertificateChain) -> Result<IssuerAndSerialNumber, Envelop
     let certificate = certificate.ok_or(CertificateError::NoCertificate)?;
     let (_, certificate) =
         X509Certificate::from_der(certificate).map_err(|error| damaged(error.to_string()))?;
-    let serial = certificate.raw_serial();
-    // An ASN.1 INTEGER. Longer ones than this are refused anyway.
-    let serial = [&[2, serial.len().min(127) as u8], serial].concat();
-    let read = |error: der::Error| damaged(error.to_string());
-    Ok(IssuerAndSerialNumber {
-        issuer: <_>::from_ber(certificate.issuer().as_raw()).map_err(read)?,
-        serial_number: <_>::from_ber(&serial).map_err(read)?,
-    })
+    let serial = ber::encode(INTEGER, &[certificate.raw_serial()]);
+    let fields = [certificate.issuer().as_raw(), &serial[..]].concat();
+    Ok(Any::new(Tag::Sequence, fields).map_err(|error| damaged(error.to_string()))?)
 }

@@ -15,11 +15,11 @@ use cms::cert::x509::spki::AlgorithmIdentifierOwned;
 use der::{Any, Sequence, asn1::ObjectIdentifier};
 use zeroize::Zeroizing;
 
-use super::{EnvelopeError, content::SymmetricKey};
+use super::{EnvelopeError, algorithm_name, content::SymmetricKey};
 use crate::certificates::PrivateKey;
 
 /// `RSAES-OAEP-params` (RFC 4055, 4.1). What is absent has its default: SHA-1, and no label.
-#[derive(Sequence)]
+#[derive(Default, Sequence)]
 struct OaepParameters {
     #[asn1(context_specific = "0", tag_mode = "EXPLICIT", optional = "true")]
     hash: Option<AlgorithmIdentifierOwned>,
@@ -27,6 +27,12 @@ struct OaepParameters {
     mask: Option<AlgorithmIdentifierOwned>,
     #[asn1(context_specific = "2", tag_mode = "EXPLICIT", optional = "true")]
     label: Option<AlgorithmIdentifierOwned>,
+}
+
+/// The same, as the library needs them.
+struct Oaep {
+    hashes: &'static OaepAlgorithm,
+    label: Option<Vec<u8>>,
 }
 
 /// Encrypts a key for the owner of `public_key` (SubjectPublicKeyInfo, DER). `None` if that is no
@@ -71,16 +77,22 @@ pub(super) fn decrypt(
         RSA_OAEP => Some(oaep(algorithm)?),
         RSA_PKCS1 => None,
         other => {
-            let what = format!("the key encryption {other}");
+            let what = format!("the key encryption {}", algorithm_name::of(other));
             return Err(EnvelopeError::Unsupported(what));
         }
     };
     let rsa = PrivateDecryptingKey::from_pkcs8(private_key.pkcs8());
     let rsa = rsa.map_err(|_| EnvelopeError::Damaged)?;
     let mut buffer = Zeroizing::new(vec![0; rsa.key_size_bytes()]);
-    let decrypted = match oaep {
-        Some(oaep) => OaepPrivateDecryptingKey::new(rsa)
-            .and_then(|key| Ok(key.decrypt(oaep, encrypted, &mut buffer, None)?.len())),
+    // It is a number, and OpenSSL also reads it without its leading zeros.
+    let zeros = vec![0; buffer.len().saturating_sub(encrypted.len())];
+    let encrypted = &[&zeros[..], encrypted].concat();
+    let decrypted = match &oaep {
+        Some(Oaep { hashes, label }) => OaepPrivateDecryptingKey::new(rsa).and_then(|key| {
+            Ok(key
+                .decrypt(hashes, encrypted, &mut buffer, label.as_deref())?
+                .len())
+        }),
         None => Pkcs1PrivateDecryptingKey::new(rsa)
             .and_then(|key| Ok(key.decrypt(encrypted, &mut buffer)?.len())),
     };
@@ -111,37 +123,40 @@ fn substitute(private_key: &PrivateKey, encrypted: &[u8], key_bytes: usize) -> S
     substitute
 }
 
-fn oaep(algorithm: &AlgorithmIdentifierOwned) -> Result<&'static OaepAlgorithm, EnvelopeError> {
-    let unsupported = || EnvelopeError::Unsupported("unusual parameters of RSA-OAEP".to_owned());
-    let parameters = match &algorithm.parameters {
-        Some(parameters) => parameters.decode_as::<OaepParameters>(),
-        None => return Ok(&OAEP_SHA1_MGF1SHA1),
-    };
-    let parameters = parameters.map_err(|_| unsupported())?;
+fn oaep(algorithm: &AlgorithmIdentifierOwned) -> Result<Oaep, EnvelopeError> {
+    let malformed =
+        || EnvelopeError::Format("its parameters of RSA-OAEP cannot be read".to_owned());
+    let parameters = algorithm.parameters.as_ref().map(Any::decode_as);
+    let parameters: Option<OaepParameters> = parameters.transpose().map_err(|_| malformed())?;
+    let parameters = parameters.unwrap_or_default();
     let hash = parameters.hash.map_or(SHA_1, |hash| hash.oid);
     let mask = match parameters.mask {
-        None => Some(SHA_1),
-        Some(mask) => mask
-            .parameters
-            .filter(|_| mask.oid == MGF1)
-            .and_then(|hash| hash.decode_as::<AlgorithmIdentifierOwned>().ok())
-            .map(|hash| hash.oid),
+        None => SHA_1,
+        Some(mask) if mask.oid == MGF1 => {
+            let hash = mask.parameters.ok_or_else(malformed)?;
+            let hash: AlgorithmIdentifierOwned = hash.decode_as().map_err(|_| malformed())?;
+            hash.oid
+        }
+        Some(other) => other.oid,
     };
-    // Some programs write the empty label.
-    let has_label = parameters.label.is_some_and(|label| {
-        let label = label.parameters;
-        label.is_some_and(|label| !label.value().is_empty())
-    });
-    if mask != Some(hash) || has_label {
-        return Err(unsupported());
-    }
-    match hash {
-        SHA_1 => Ok(&OAEP_SHA1_MGF1SHA1),
-        SHA_256 => Ok(&OAEP_SHA256_MGF1SHA256),
-        SHA_384 => Ok(&OAEP_SHA384_MGF1SHA384),
-        SHA_512 => Ok(&OAEP_SHA512_MGF1SHA512),
-        _ => Err(unsupported()),
-    }
+    let hashes = match (hash, mask) {
+        (SHA_1, SHA_1) => &OAEP_SHA1_MGF1SHA1,
+        (SHA_256, SHA_256) => &OAEP_SHA256_MGF1SHA256,
+        (SHA_384, SHA_384) => &OAEP_SHA384_MGF1SHA384,
+        (SHA_512, SHA_512) => &OAEP_SHA512_MGF1SHA512,
+        _ => {
+            let [hash, mask] = [hash, mask].map(algorithm_name::of);
+            let what = format!("RSA-OAEP with the hash {hash} and a mask (MGF) with {mask}");
+            return Err(EnvelopeError::Unsupported(what));
+        }
+    };
+    let label = parameters.label.and_then(|label| label.parameters);
+    let label = label.map(|label| label.value().to_vec());
+    Ok(Oaep {
+        hashes,
+        // Some programs write the empty label.
+        label: label.filter(|label| !label.is_empty()),
+    })
 }
 
 const RSA_PKCS1: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.1.1");

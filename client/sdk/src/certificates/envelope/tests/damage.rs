@@ -1,9 +1,13 @@
 //! Damaged envelopes give errors, never panics. CBC cannot notice every change.
 
+use der::{Any, Tag, asn1::ObjectIdentifier};
 use proptest::{prelude::*, sample::Index};
 
 use super::{
-    super::{EnvelopeError, is_authenticated, open, recipients, seal, seal_authenticated},
+    super::{
+        EnvelopeError, encoding, is_authenticated, open, open_authenticated, recipients, seal,
+        seal_authenticated,
+    },
     fixture::CERTIFICATES,
 };
 
@@ -57,6 +61,33 @@ fn every_change_of_authenticated_content_is_refused() {
             opened(&changed).is_none_or(|data| data == b"some data"),
             "{place}"
         );
+    }
+}
+
+#[test]
+fn authenticated_data_that_is_relabelled_as_cbc_is_refused() {
+    let certificate = || [&CERTIFICATES[2]].into_iter();
+    let envelope = seal_authenticated(CERTIFICATES[2].chain(), &[7; 16]).unwrap();
+    let opened = open_authenticated(certificate(), &envelope).unwrap();
+    assert_eq!(opened.expose(), &[7; 16]);
+    // One of these initial vectors gives a valid padding.
+    let relabelled = (0..=u8::MAX).map(|byte| {
+        let mut message = encoding::read(&envelope).unwrap();
+        let algorithm = &mut message.content.content_enc_alg;
+        algorithm.oid = ObjectIdentifier::new_unwrap("2.16.840.1.101.3.4.1.42");
+        algorithm.parameters = Some(Any::new(Tag::OctetString, vec![byte; 16]).unwrap());
+        message.mac = None;
+        encoding::write(message).unwrap()
+    });
+    let relabelled: Vec<_> = relabelled.collect();
+    assert!(
+        relabelled
+            .iter()
+            .any(|one| open(certificate(), one).is_ok())
+    );
+    for one in &relabelled {
+        let error = open_authenticated(certificate(), one).unwrap_err();
+        assert_eq!(error, EnvelopeError::NotAuthenticated);
     }
 }
 

@@ -1,11 +1,8 @@
-use cms::{
-    cert::x509::spki::{AlgorithmIdentifierOwned, ObjectIdentifier},
-    enveloped_data::{RecipientInfo, RecipientInfos},
-};
+use cms::cert::x509::spki::{AlgorithmIdentifierOwned, ObjectIdentifier};
 use der::asn1::OctetString;
 
 use super::{
-    super::{EnvelopeError, encoding, open, seal, transport},
+    super::{EnvelopeError, encoding, open, recipient_info::RecipientInfo, seal, transport},
     fixture::CERTIFICATES,
 };
 
@@ -31,16 +28,15 @@ fn faulty_pkcs1_padding_does_not_stop_the_decryption() {
 fn too_many_recipients_are_refused() {
     let rsa = &CERTIFICATES[0];
     let mut envelope = encoding::read(&seal(rsa.chain(), b"data").unwrap()).unwrap();
-    let Some(RecipientInfo::Ktri(recipient)) = envelope.recipients.0.get(0).cloned() else {
+    let Some(RecipientInfo::Transport(recipient)) = envelope.recipients.pop() else {
         unreachable!()
     };
     let recipients = (0..1001_u16).map(|number| {
         let mut recipient = recipient.clone();
-        recipient.enc_key = OctetString::new(number.to_be_bytes()).unwrap();
-        RecipientInfo::Ktri(recipient)
+        recipient.encrypted_key = OctetString::new(number.to_be_bytes()).unwrap();
+        RecipientInfo::Transport(recipient)
     });
-    let recipients: Vec<_> = recipients.collect();
-    envelope.recipients = RecipientInfos::try_from(recipients).unwrap();
+    envelope.recipients = recipients.collect();
     let envelope = encoding::write(envelope).unwrap();
     let error = open([rsa].into_iter(), &envelope).unwrap_err();
     assert!(matches!(error, EnvelopeError::Unsupported(_)), "{error}");

@@ -1,6 +1,8 @@
 mod damage;
+mod encodings;
 mod fixture;
 mod hostile;
+mod names;
 mod openssl;
 mod renewal;
 mod round_trip;

@@ -10,6 +10,16 @@ use super::{
 };
 use crate::certificates::KeyedCertificate;
 
+const DECRYPT: [&str; 7] = [
+    "-decrypt",
+    "-inform",
+    "DER",
+    "-recip",
+    "certificate.pem",
+    "-inkey",
+    "key.pem",
+];
+
 /// Runs `openssl cms` in a folder with `certificate.pem`, `key.pem` and `input`. Returns `output`.
 fn cms(
     certificate: &KeyedCertificate,
@@ -37,15 +47,6 @@ fn cms(
 #[test]
 #[ignore = "ci: needs OpenSSL 3"]
 fn openssl_decrypts_envelopes() {
-    let decrypt = [
-        "-decrypt",
-        "-inform",
-        "DER",
-        "-recip",
-        "certificate.pem",
-        "-inkey",
-        "key.pem",
-    ];
     for (certificate, algorithm) in CERTIFICATES.iter().zip(ALGORITHMS) {
         let large = match algorithm {
             Algorithm::Rsa3072 | Algorithm::P384 => 10 << 20,
@@ -54,13 +55,13 @@ fn openssl_decrypts_envelopes() {
         for length in [0, 16, large] {
             let plaintext: Vec<u8> = (0..length).map(|index: u32| (index % 251) as u8).collect();
             let envelope = seal(certificate.chain(), &plaintext).unwrap();
-            let opened = cms(certificate, &envelope, &decrypt);
+            let opened = cms(certificate, &envelope, &DECRYPT);
             let opened = opened.unwrap_or_else(|error| panic!("{algorithm:?}: {error}"));
             assert!(opened == plaintext, "{algorithm:?}, {length} bytes");
         }
         let other = algorithm.certificate();
         let envelope = seal(certificate.chain(), b"data").unwrap();
-        cms(&other, &envelope, &decrypt).unwrap_err();
+        cms(&other, &envelope, &DECRYPT).unwrap_err();
     }
 }
 
@@ -79,7 +80,13 @@ fn envelopes_of_openssl_are_decrypted() {
         &["-aes256", "-outform", "SMIME", "-stream"],
         &["-aes256", "-outform", "DER", "-keyid"],
     ];
-    let rsa: [&[&str]; 4] = [
+    let rsa: [&[&str]; 5] = [
+        &[
+            "-keyopt",
+            "rsa_padding_mode:oaep",
+            "-keyopt",
+            "rsa_oaep_label:0102",
+        ],
         &["-aes192"],
         &["-keyopt", "rsa_padding_mode:oaep"],
         &[
@@ -95,7 +102,8 @@ fn envelopes_of_openssl_are_decrypted() {
             "rsa_oaep_md:sha512",
         ],
     ];
-    let curve: [&[&str]; 3] = [
+    let curve: [&[&str]; 4] = [
+        &["-aes256", "-keyopt", "ecdh_kdf_md:sha224"],
         &["-aes256", "-keyopt", "ecdh_kdf_md:sha256"],
         &["-aes128", "-keyopt", "ecdh_kdf_md:sha384"],
         &[
@@ -198,6 +206,40 @@ fn other_messages_of_openssl_are_refused_by_name() {
 
 #[test]
 #[ignore = "ci: needs OpenSSL 3"]
+fn unsupported_algorithms_are_named_in_words() {
+    let [rsa, .., curve] = &CERTIFICATES[..] else {
+        unreachable!()
+    };
+    let oaep = "-aes256 -keyopt rsa_padding_mode:oaep -keyopt rsa_oaep_md";
+    let cases: [(_, &str, &[&str]); 8] = [
+        (
+            rsa,
+            &format!("{oaep}:sha256 -keyopt rsa_mgf1_md:sha1"),
+            &["hash SHA-256", "(MGF) with SHA-1"],
+        ),
+        (rsa, &format!("{oaep}:sha224"), &["hash SHA-224"]),
+        (rsa, &format!("{oaep}:sha3-256"), &["sha3-256"]),
+        (rsa, "-aes-256-ofb", &["AES-256-OFB"]),
+        (rsa, "-camellia256", &["Camellia"]),
+        (rsa, "-aria128", &["ARIA"]),
+        (rsa, "-des-ede", &["Triple DES with two keys"]),
+        (curve, "-aes192", &["key wrap AES-192"]),
+    ];
+    for (certificate, options, words) in cases {
+        let mut arguments = vec!["-encrypt", "-recip", "certificate.pem"];
+        arguments.extend(options.split(' '));
+        let envelope = cms(certificate, b"data", &arguments).unwrap();
+        let error = open([certificate].into_iter(), &envelope).unwrap_err();
+        let is_named = words.iter().all(|word| error.to_string().contains(word));
+        assert!(
+            matches!(error, EnvelopeError::Unsupported(_)) && is_named,
+            "{options}: {error}"
+        );
+    }
+}
+
+#[test]
+#[ignore = "ci: needs OpenSSL 3"]
 fn authenticated_envelopes_are_exchanged_with_openssl() {
     for one in &*CERTIFICATES {
         for cipher in ["-aes-128-gcm", "-aes-256-gcm"] {
@@ -205,16 +247,7 @@ fn authenticated_envelopes_are_exchanged_with_openssl() {
             assert_eq!(open([one].into_iter(), &theirs).unwrap().expose(), b"data");
         }
         let ours = super::super::seal_authenticated(one.chain(), b"data").unwrap();
-        let decrypt = [
-            "-decrypt",
-            "-inform",
-            "DER",
-            "-recip",
-            "certificate.pem",
-            "-inkey",
-            "key.pem",
-        ];
-        assert_eq!(cms(one, &ours, &decrypt).unwrap(), b"data");
+        assert_eq!(cms(one, &ours, &DECRYPT).unwrap(), b"data");
     }
 }
 

@@ -1,0 +1,211 @@
+//! For which certificates of a cluster the SDK encrypts, and what other programs need of them.
+
+use std::{fs::File, time::Duration};
+
+use holdfast_client::{
+    Client, ClientOptions, Context, StartPolicy,
+    certificates::{
+        CertificateEncryptor, CertificateLoadError, CertificateLoader, DecryptionError,
+        envelope::EnvelopeError,
+    },
+};
+use holdfast_tests::harness::wait;
+use tracing_subscriber::util::SubscriberInitExt as _;
+
+use super::{Subject, TIMEOUT};
+
+const ISSUE_FOR_TLS: &str = "certificate issue data --dns shop.example --algorithm rsa2048";
+
+fn encryptor(client: &Client, subject: &Subject) -> CertificateLoader<CertificateEncryptor> {
+    let loader = client
+        .certificates()
+        .live_encryptor("data".parse().unwrap());
+    loader.cache(subject.files.join("cache"))
+}
+
+#[track_caller]
+fn assert_is_refused(opened: Result<CertificateEncryptor, CertificateLoadError>) {
+    match opened {
+        Err(CertificateLoadError::NotForEncryption { why, .. }) => {
+            assert!(why.contains("separate certificate"), "{why}");
+        }
+        other => panic!("{other:?}"),
+    }
+}
+
+fn is_not_kept(error: &DecryptionError) -> bool {
+    matches!(
+        error,
+        DecryptionError::Envelope(EnvelopeError::KeyNotKept { .. })
+    )
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs openssl"]
+async fn nothing_is_encrypted_for_a_key_that_a_renewal_drops() {
+    let mut subject = Subject::start(1).await;
+    let client = subject.cluster.client().await.unwrap();
+    let (certificates, name) = (client.certificates(), "data".parse().unwrap());
+    subject.create(
+        "own",
+        "/CN=own",
+        "own",
+        9,
+        "subjectAltName=DNS:shop.example",
+    );
+    subject
+        .ok("certificate import data --purpose tls --file own.crt --file own.key")
+        .await;
+    let log = File::create(subject.files.join("log")).unwrap();
+    let _logging = tracing_subscriber::fmt().with_writer(log).set_default();
+    let warnings = || {
+        let log = String::from_utf8(subject.read("log")).unwrap();
+        log.matches("again with the purpose encryption").count()
+    };
+    let running = encryptor(&client, &subject).open().await.unwrap();
+    running.seal(b"only a person replaces it").await.unwrap();
+    assert_eq!(warnings(), 1);
+    certificates.encryptor(&name).await.unwrap();
+    assert_eq!(warnings(), 2);
+
+    subject.ok(ISSUE_FOR_TLS).await;
+    let is_refused = || async { running.seal(b"lost").await.err().filter(is_not_kept) };
+    wait::until("a refusal", TIMEOUT, is_refused).await.unwrap();
+    drop(running);
+    assert!(is_not_kept(
+        &certificates.encryptor(&name).await.unwrap_err()
+    ));
+    assert_is_refused(certificates.live_encryptor(name.clone()).open().await);
+    assert_is_refused(encryptor(&client, &subject).open().await);
+
+    subject.save("certificate export data", "data.crt").await;
+    subject.write("plain", "theirs");
+    let theirs = subject.openssl("cms -encrypt -binary -aes256 -in plain data.crt");
+    let decryptor = certificates.decryptor(name, "test").open().await.unwrap();
+    let opened = decryptor.open(theirs.as_bytes()).await.unwrap();
+    assert_eq!(opened.expose(), b"theirs");
+
+    subject.cluster.kill_all();
+    let context = subject.cluster.context().unwrap();
+    let offline = Client::lazy(&context, ClientOptions::default()).unwrap();
+    assert_is_refused(encryptor(&offline, &subject).open().await);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_refusal_in_the_cache_ends_when_the_purpose_is_repaired() {
+    let subject = Subject::start(1).await;
+    let client = subject.cluster.client().await.unwrap();
+    subject.ok(ISSUE_FOR_TLS).await;
+    assert_is_refused(encryptor(&client, &subject).open().await);
+    subject
+        .ok("certificate issue data --purpose encryption")
+        .await;
+    let max_age = Duration::MAX;
+    let loader = encryptor(&client, &subject).start(StartPolicy::CacheThenServer { max_age });
+    loader.open().await.unwrap().seal(b"kept").await.unwrap();
+}
+
+/// Earlier releases have neither cached the settings nor needed the right to read them.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_encryptor_without_the_settings_starts_with_and_without_servers() {
+    let mut subject = Subject::start(1).await;
+    for line in [
+        "certificate issue data --purpose encryption --algorithm p256",
+        "role set shop --allow read:certificates/data/certificate",
+        "identity issue shop --role shop --out shop",
+    ] {
+        subject.ok(line).await;
+    }
+    let context = Context::load(subject.files.join("shop/shop.toml")).unwrap();
+    let client = || Client::lazy(&context, ClientOptions::default()).unwrap();
+    let online = encryptor(&client(), &subject).open().await.unwrap();
+    online.seal(b"online").await.unwrap();
+    drop(online);
+    subject.cluster.kill_all();
+    let wait = Duration::from_secs(3_600);
+    let patient = encryptor(&client(), &subject).start(StartPolicy::ServerThenCache { wait });
+    let offline = tokio::time::timeout(TIMEOUT, patient.open()).await.unwrap();
+    offline.unwrap().seal(b"offline").await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs openssl"]
+async fn the_sdk_can_use_what_is_imported_without_a_warning() {
+    let subject = Subject::start(1).await;
+    let certificates = subject.cluster.client().await.unwrap().certificates();
+    let name = "data".parse().unwrap();
+    let import = "certificate import data --purpose encryption --file new.crt --file new.key";
+    let long_serial = format!("0x{}", "ab".repeat(25));
+    for (serial, usage, warning) in [
+        ("1", "keyEncipherment", None),
+        ("2", "dataEncipherment", None),
+        ("0", "keyAgreement", None),
+        ("-5", "keyAgreement", None),
+        (&long_serial[..], "keyAgreement", None),
+        ("3", "digitalSignature", Some("do not allow encryption")),
+        ("1", "keyAgreement", Some("same serial number 01")),
+    ] {
+        subject.openssl(&format!(
+            "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout new.key -out new.crt -subj /CN=data \
+             -set_serial {serial} -addext keyUsage={usage}"
+        ));
+        if let Some(warning) = warning {
+            subject.warns(import, &[warning]).await;
+            continue;
+        }
+        let imported = subject.run(import).await;
+        assert!(!imported.stderr.contains("warning"), "{imported:?}");
+        imported.success();
+        let encryptor = certificates.encryptor(&name).await.unwrap();
+        let sealed = encryptor.seal_authenticated(b"data").unwrap();
+        subject.write("sealed", &sealed);
+        let decrypt = "cms -decrypt -binary -inform DER -in sealed -recip new.crt -inkey new.key";
+        assert_eq!(subject.openssl(decrypt), "data", "{serial}");
+
+        let loader = certificates.decryptor(name.clone(), "test");
+        let decryptor = loader.without_reports().open().await.unwrap();
+        let opened = decryptor.open_authenticated(&sealed).await.unwrap();
+        assert_eq!(opened.expose(), b"data", "{serial}");
+        let plain = encryptor.seal(b"data").unwrap();
+        assert!(matches!(
+            decryptor.open_authenticated(&plain).await,
+            Err(DecryptionError::Envelope(EnvelopeError::NotAuthenticated))
+        ));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs openssl"]
+async fn a_new_certificate_suits_powershell_and_renewals_keep_their_usages() {
+    let subject = Subject::start(1).await;
+    let usages = async |line: &str, name: &str| {
+        subject.ok(&format!("certificate {line}")).await;
+        let export = format!("certificate export {name}");
+        subject.save(&export, "shown.crt").await;
+        let shown = subject.openssl("x509 -noout -ext extendedKeyUsage -in shown.crt");
+        shown.lines().nth(1).unwrap_or_default().trim().to_owned()
+    };
+    let default = "1.3.6.1.4.1.311.80.1, E-mail Protection";
+    let issue = "--purpose encryption --algorithm p256";
+    assert_eq!(usages(&format!("issue new {issue}"), "new").await, default);
+    assert_eq!(usages("renew new", "new").await, default);
+
+    let fingerprint = subject.openssl("x509 -noout -fingerprint -sha1 -in shown.crt");
+    let (_, fingerprint) = fingerprint.trim().split_once('=').unwrap();
+    let thumbprint = fingerprint.replace(':', "").to_lowercase();
+    assert_eq!(
+        subject.show("new").await["certificate"]["thumbprint"],
+        thumbprint
+    );
+    assert!(
+        subject
+            .ok("certificate show new")
+            .await
+            .contains(&thumbprint)
+    );
+
+    let chosen = format!("issue mail {issue} --usage email");
+    for line in [&chosen[..], "renew mail", "issue mail"] {
+        assert_eq!(usages(line, "mail").await, "E-mail Protection", "{line}");
+    }
+}
