@@ -6,6 +6,7 @@ mod warnings;
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
+use futures::future::join_all;
 use holdfast_client::{
     Client, KeptMirrorError, ReadError, default_instance,
     transit::{TransitError, TransitKey, TransitName},
@@ -164,19 +165,26 @@ async fn apply_all(
     let batch = batch.as_array().filter(|batch| !batch.is_empty());
     let batch = batch.ok_or_else(|| Failure::invalid("missing batch input to process"))?;
     let (mut results, mut failures, empty) = (Vec::new(), 0, Map::new());
-    for item in batch.iter().map(|item| item.as_object().unwrap_or(&empty)) {
-        let mut result = match action.apply(key, item, ignores_context).await {
-            Ok(result) => result,
-            Err(Failure(StatusCode::BAD_REQUEST, why)) => {
-                failures += 1;
-                json!({ "error": why.concat() })
-            }
-            Err(failure) => return Err(failure),
-        };
-        result["reference"] = item.get("reference").cloned().unwrap_or_else(|| "".into());
-        results.push(result);
-        // A large batch must not delay the renewals of leases.
-        tokio::task::coop::consume_budget().await;
+    for items in batch.chunks(ITEMS_AT_ONCE) {
+        let items = Vec::from_iter(items.iter().map(|item| item.as_object().unwrap_or(&empty)));
+        let mut applying = Vec::new();
+        for item in &items {
+            applying.push(action.apply(key, item, ignores_context));
+        }
+        for (item, applied) in items.iter().zip(join_all(applying).await) {
+            let mut result = match applied {
+                Ok(result) => result,
+                Err(Failure(StatusCode::BAD_REQUEST, why)) => {
+                    failures += 1;
+                    json!({ "error": why.concat() })
+                }
+                Err(failure) => return Err(failure),
+            };
+            result["reference"] = item.get("reference").cloned().unwrap_or_else(|| "".into());
+            results.push(result);
+            // A large batch must not delay the renewals of leases.
+            tokio::task::coop::consume_budget().await;
+        }
     }
     let partial = body
         .get("partial_failure_response_code")
@@ -296,5 +304,7 @@ fn status(error: &TransitError) -> StatusCode {
 
 /// In the audit log.
 const REASON: &str = "kvagent encrypts and decrypts with it for services of this node";
+/// Their rewraps share a question to the cluster.
+const ITEMS_AT_ONCE: usize = 128;
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 const BACKOFF: Backoff = Backoff::from_millis(1_000, 5_000);

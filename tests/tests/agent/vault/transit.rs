@@ -9,7 +9,7 @@ use holdfast_tests::{
     leak::{Markers, Scanner, Searched},
     operator::Operator,
 };
-use serde_json::json;
+use serde_json::{Value as Json, json};
 
 use super::{
     Served,
@@ -190,6 +190,41 @@ async fn changed_ciphertexts_are_refused_also_in_a_batch() {
             .fails(decrypt, json!({ "ciphertext": wrong }), 400, words)
             .await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn many_rows_are_rewrapped_in_their_order_and_only_with_a_majority() {
+    let (mut cluster, operator) = prepared(1).await;
+    let served = Served::on(&cluster, "n1").await;
+    let caller = served.caller("billing");
+    let batch = async |action: &str, items: Json| {
+        let line = format!("POST transit/{action}/billing-data");
+        caller.ok(&line, json!({ "batch_input": items })).await["batch_results"].take()
+    };
+    let column = |items: &Json, name: &str| -> Vec<String> {
+        let items = items.as_array().unwrap().iter();
+        items.map(|it| it[name].as_str().unwrap().into()).collect()
+    };
+    let row = |number| json!({ "plaintext": BASE64_STANDARD.encode(format!("row {number}")) });
+    let rows = Json::from_iter((0..300).map(row));
+    let old = column(&batch("encrypt", rows.clone()).await, "ciphertext");
+    let items =
+        |texts: &[String]| Json::from_iter(texts.iter().map(|it| json!({ "ciphertext": it })));
+
+    operator.ok("transit rotate billing-data --now").await;
+    let by_agent = column(&batch("rewrap", items(&old)).await, "ciphertext");
+    let by_kvctl = piped(&operator, "rewrap", &old.join("\n")).await;
+    for new in [by_agent, by_kvctl.lines().map(String::from).collect()] {
+        assert!(new.iter().all(|it| it.starts_with("vault:v2:")), "{new:?}");
+        let decrypted = batch("decrypt", items(&new)).await;
+        assert_eq!(column(&decrypted, "plaintext"), column(&rows, "plaintext"));
+    }
+
+    cluster.stop(0).unwrap();
+    let rewrap = "POST transit/rewrap/billing-data";
+    let body = json!({ "ciphertext": old[0] });
+    caller.fails(rewrap, body, 503, "majority").await;
+    assert!(caller.encrypt("new").await.starts_with("vault:v2:"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

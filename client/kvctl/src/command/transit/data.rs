@@ -1,7 +1,8 @@
 //! `transit encrypt`, `decrypt` and `rewrap`: from standard input to standard output.
 
-use std::io::{BufRead as _, IsTerminal as _, Read as _};
+use std::io::{BufRead as _, BufReader, IsTerminal as _, Read as _, Stdin};
 
+use futures::future::join_all;
 use holdfast_client::transit::{
     MAX_PLAINTEXT_BYTES, TransitClient, TransitError, TransitKey, TransitName,
 };
@@ -66,27 +67,25 @@ impl Data {
             )));
         }
         let key = self.open(transit).await?;
-        for number in 1_u64.. {
-            let mut line = Vec::new();
-            let mut input = std::io::stdin().lock().take(MAX_CIPHERTEXT_BYTES as u64);
-            if input.read_until(b'\n', &mut line)? == 0 {
-                break;
+        let mut input = BufReader::with_capacity(BYTES_AT_ONCE, std::io::stdin());
+        let mut number = 0_u64;
+        loop {
+            let lines = read_lines(&mut input)?;
+            if lines.is_empty() {
+                return Ok(());
             }
-            drop(input);
-            let rewrapped = key
-                .rewrap(
-                    String::from_utf8_lossy(&line).trim_ascii(),
-                    self.associated_data.as_bytes(),
-                )
-                .await;
-            print(
-                session,
-                &rewrapped.map_err(|error| {
+            let associated_data = self.associated_data.as_bytes();
+            let rewrapping = lines
+                .iter()
+                .map(|line| key.rewrap(line.trim_ascii(), associated_data));
+            for rewrapped in join_all(rewrapping).await {
+                number += 1;
+                let rewrapped = rewrapped.map_err(|error| {
                     CommandError::from(error).context(format_args!("line {number}"))
-                })?,
-            )?;
+                })?;
+                print(session, &rewrapped)?;
+            }
         }
-        Ok(())
     }
 
     async fn open(&self, transit: &TransitClient) -> Result<TransitKey, TransitError> {
@@ -106,6 +105,20 @@ fn read(limit: usize) -> Result<Zeroizing<Vec<u8>>, CommandError> {
     Ok(bytes)
 }
 
+/// Waits for one line, and adds those that have arrived with it, so that their rewraps share a question to the cluster.
+fn read_lines(input: &mut BufReader<Stdin>) -> std::io::Result<Vec<String>> {
+    let mut lines = Vec::new();
+    while lines.is_empty() || input.buffer().contains(&b'\n') {
+        let mut line = Vec::new();
+        let mut limited = input.by_ref().take(MAX_CIPHERTEXT_BYTES as u64);
+        if limited.read_until(b'\n', &mut line)? == 0 {
+            break;
+        }
+        lines.push(String::from_utf8_lossy(&line).into_owned());
+    }
+    Ok(lines)
+}
+
 fn print(session: &Session, ciphertext: &str) -> Result<(), CommandError> {
     if session.is_json() {
         session.output.json_line(
@@ -116,4 +129,5 @@ fn print(session: &Session, ciphertext: &str) -> Result<(), CommandError> {
     }
 }
 
+const BYTES_AT_ONCE: usize = 64 * 1024;
 const MAX_CIPHERTEXT_BYTES: usize = 2 * MAX_PLAINTEXT_BYTES;
