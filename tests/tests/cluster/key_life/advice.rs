@@ -10,11 +10,14 @@ use super::{
     checks, eventually,
     history::{Kind, SERVICES},
     model::Right,
+    retirement,
+    service::is_from,
     world::World,
 };
 
 pub(super) fn follow(world: &mut World) {
     for service in 0..SERVICES {
+        world.wake(service);
         match world.model.records.rights[service] {
             Right::Granted => {}
             Right::Denied => world.set_right(service, Right::Granted).unwrap(),
@@ -25,7 +28,8 @@ pub(super) fn follow(world: &mut World) {
         // It cannot encrypt if the whole certificate is lost.
         drop(world.seal());
     }
-    let entitled = Vec::from_iter((0..SERVICES).filter(|it| world.model.has_right(*it)));
+    let is_entitled = |it: &usize| world.model.has_right(*it) && !world.services[*it].must_join();
+    let entitled = Vec::from_iter((0..SERVICES).filter(is_entitled));
     // A named key returns by itself, but a certificate must be issued first.
     let has_copy = entitled
         .iter()
@@ -94,7 +98,7 @@ fn answer(world: &mut World, finding: &Finding) -> Result<()> {
             for service in world.working() {
                 if silent
                     .iter()
-                    .any(|it| it.instance == world.services[service].name)
+                    .any(|it| is_from(it, &world.services[service].name))
                 {
                     world.stop(service);
                     world.start(service)?;
@@ -124,7 +128,7 @@ fn answer_loss(world: &mut World, finding: &Finding) -> Result<()> {
     });
     match holder {
         Some(_) if !collides => return world.operator().decide(&id, LossState::Wanted),
-        Some(holder) => world.rewrap(holder, &[version].into())?,
+        Some(holder) => retirement::rewrap(world, holder, &[version].into())?,
         // The service that has reported it was revoked, had it only in memory, or only encrypts.
         None => {}
     }

@@ -1,4 +1,4 @@
-//! What must become true after each step without the help of an operator. An error says what is not true yet.
+//! What must become true without the help of an operator. An error says what is not true yet.
 
 use std::time::SystemTime;
 
@@ -9,6 +9,7 @@ use super::{
     DAY,
     history::{Kind, SERVICES, WITHOUT_CACHE},
     model::Right,
+    service::is_from,
     world::World,
 };
 
@@ -28,7 +29,7 @@ pub(super) fn all(world: &mut World) -> Result<()> {
         superseded_version_is_reported(world)?;
     }
     for service in 0..SERVICES {
-        if !world.services[service].is_running() {
+        if !world.services[service].is_running() || world.services[service].is_stalled() {
             continue;
         }
         if world.model.has_right(service) {
@@ -40,6 +41,21 @@ pub(super) fn all(world: &mut World) -> Result<()> {
     world.observe();
     ensure!(world.model.stored == before, "the versions keep changing");
     Ok(())
+}
+
+/// The reports of the services that cannot keep up. The node of an embedded service does so also without open keys.
+pub(super) fn absent_holders<'a>(
+    world: &'a World,
+    reports: &'a [FleetEntry],
+) -> impl Iterator<Item = (usize, &'a FleetEntry)> {
+    reports.iter().filter_map(|report| {
+        let index = world
+            .services
+            .iter()
+            .position(|it| is_from(report, &it.name))?;
+        let keeps_up = world.working().contains(&index) || world.services[index].is_closed();
+        (!keeps_up).then_some((index, report))
+    })
 }
 
 fn renewal_is_not_due(world: &World, newest: usize) -> Result<()> {
@@ -57,15 +73,12 @@ fn nothing_waits_in_vain(world: &World, reports: &[FleetEntry]) -> Result<()> {
     else {
         return Ok(());
     };
-    let may_delay = |service: usize| {
-        let mut own = reports
-            .iter()
-            .filter(|it| it.instance == world.services[service].name);
-        let is_known = own.any(|it| service != WITHOUT_CACHE || it.standing() != Standing::Stale);
-        let is_revoked = world.model.records.rights[service] == Right::Revoked;
-        is_known && !is_revoked && !world.working().contains(&service)
+    let may_delay = |(service, report): (usize, &FleetEntry)| {
+        let has_ended = service == WITHOUT_CACHE && report.standing() == Standing::Stale;
+        !has_ended && world.model.records.rights[service] != Right::Revoked
     };
-    let may_wait = (0..SERVICES).any(may_delay) && !world.model.versions[active].is_near_its_end();
+    let may_wait = absent_holders(world, reports).any(may_delay)
+        && !world.model.versions[active].is_near_its_end();
     ensure!(may_wait, "#{waiting} waits without a reason: {reports:?}");
     Ok(())
 }
@@ -81,7 +94,7 @@ fn follows_the_cluster(
     if service.lacks_encryptor() {
         service.start()?;
     }
-    let own = Vec::from_iter(reports.iter().filter(|it| it.instance == service.name));
+    let own = Vec::from_iter(reports.iter().filter(|it| is_from(it, &service.name)));
     let is_current = |it: &&FleetEntry| {
         let is_applied = it.report.state == ReportState::Applied;
         is_applied && it.report.revision >= it.newest
@@ -121,7 +134,7 @@ fn losses_are_reported(world: &World) -> Result<()> {
             let findings = world.operator().findings();
             ensure!(
                 findings.iter().any(|it| model.lost_in(it) == Some(version)),
-                "the cluster lacks #{version}, which service-{service} must keep (it decrypts: {}), but the findings are {findings:?}",
+                "the cluster lacks #{version}, which service {service} must keep (it decrypts: {}), but the findings are {findings:?}",
                 world.services[service]
                     .decrypt(&model.versions[version].probe)
                     .is_ok()

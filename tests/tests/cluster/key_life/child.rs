@@ -10,20 +10,24 @@ use holdfast_tests::harness::{Folder, Process, binaries, clock::Clock, ports};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use super::{eventually, history::History, server::Server, world::World};
+use super::{
+    coverage::Coverage, eventually, history::History, server::Server, steps, world::World,
+};
 
 #[derive(Serialize, Deserialize)]
 struct Task {
     history: History,
     folder: PathBuf,
-    port: u16,
+    /// Of the node and the two replicas.
+    ports: [u16; 3],
 }
 
 /// Fails after all have run, if one has failed.
-pub(super) fn run_all(histories: impl IntoIterator<Item = History, IntoIter: Send>) {
+pub(super) fn run_all(histories: impl IntoIterator<Item = History, IntoIter: Send>) -> Coverage {
     let histories = Mutex::new(histories.into_iter());
     let next = || histories.lock().next();
     let failed = Mutex::new(Vec::new());
+    let total = Mutex::new(Coverage::default());
     std::thread::scope(|scope| {
         for _ in 0..AT_ONCE {
             scope.spawn(|| {
@@ -32,8 +36,9 @@ pub(super) fn run_all(histories: impl IntoIterator<Item = History, IntoIter: Sen
                         Some(seed) => format!("HOLDFAST_SEED={seed}"),
                         None => format!("{:?}", history.kind),
                     };
-                    if std::panic::catch_unwind(|| run(&name, history)).is_err() {
-                        failed.lock().push(name);
+                    match std::panic::catch_unwind(|| run(&name, history)) {
+                        Ok(coverage) => total.lock().add(coverage),
+                        Err(_) => failed.lock().push(name),
                     }
                 }
             });
@@ -41,16 +46,16 @@ pub(super) fn run_all(histories: impl IntoIterator<Item = History, IntoIter: Sen
     });
     let failed = failed.into_inner();
     assert!(failed.is_empty(), "failed: {}", failed.join(", "));
+    total.into_inner()
 }
 
-fn run(name: &str, history: History) {
+fn run(name: &str, history: History) -> Coverage {
     let folder = Folder::new().unwrap();
     let clock = Clock::new(&folder.join("clock")).unwrap();
-    let [port] = ports::free();
     let task = Task {
         history,
         folder: folder.path().to_owned(),
-        port,
+        ports: ports::free(),
     };
     let mut command = Command::new(std::env::current_exe().unwrap());
     command
@@ -69,6 +74,7 @@ fn run(name: &str, history: History) {
         task.history
     );
     println!("{name}{output}");
+    serde_json::from_slice(&std::fs::read(folder.join(COVERAGE_FILE)).unwrap()).unwrap()
 }
 
 #[test]
@@ -81,24 +87,31 @@ fn one_history_of_a_key() {
     let Task {
         history,
         folder,
-        port,
+        ports: [port, replica_ports @ ..],
     } = serde_json::from_str(&task).unwrap();
     let start = Instant::now();
     let clock = Clock::new(&folder.join("clock")).unwrap();
-    let mut world = World::new(history.kind, Server::found(&folder, port), clock);
+    let server = Server::found(&folder, port);
+    let mut world = World::new(history.kind, server, replica_ports, clock);
     for step in history.steps {
         println!("{:5.1} s {step:?}", start.elapsed().as_secs_f32());
         if history.seed.is_none() {
-            eventually(|| world.take(step));
-        } else if let Err(why) = world.take(step) {
+            eventually(|| steps::take(&mut world, step));
+        } else if let Err(why) = steps::take(&mut world, step) {
             println!("\tnot possible: {why:#}");
         }
-        world.check();
+        world.observe();
+        if history.seed.is_none() || step.must_settle(history.kind) {
+            world.settle();
+        }
     }
+    let coverage = serde_json::to_vec(&world.coverage).unwrap();
+    std::fs::write(folder.join(COVERAGE_FILE), coverage).unwrap();
     println!("{END}");
 }
 
 const TASK_VARIABLE: &str = "HOLDFAST_KEY_HISTORY";
+const COVERAGE_FILE: &str = "coverage.json";
 const END: &str = "all properties hold";
 /// A history waits for timers most of the time.
 const AT_ONCE: usize = 4;

@@ -1,18 +1,11 @@
-//! The steps of a history, and how a seed chooses them.
+//! The steps of a history.
 
-use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use serde::{Deserialize, Serialize};
-
-use self::Step::{
-    Archive, BackUp, Deny, Discard, Encrypt, FollowAdvice, Forget, Import, ImportAgain, Job,
-    Outage, PassDays, Restore, RestoreVersions, Resume, Retire, Revoke, Rewrap, RollBack, Rotate,
-    RotateNow, Seal, Start, Stop,
-};
 
 /// At its beginning, there is a backup, but no key, and no service runs.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct History {
-    /// `None`: a script, in which every step must be possible.
+    /// `None`: a script, in which every step must be possible, and settles before the next one.
     pub(super) seed: Option<u64>,
     pub(super) kind: Kind,
     pub(super) steps: Vec<Step>,
@@ -28,14 +21,19 @@ pub(super) enum Kind {
 /// A number is the index of a service, unless the step says otherwise. Steps of the operator first end an outage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Step {
+    /// At its first start, an embedded service joins the cluster.
     Start(usize),
     Stop(usize),
+    /// Its keys learn nothing new until its next call has begun, as in a suspended process.
+    Stall(usize),
+    /// An embedded service drops its keys, while its replica keeps running.
+    Close(usize),
     Encrypt(usize),
     /// Starts, encrypts, and ends at once.
     Job(usize),
     /// The same for the job that has no private key.
     Seal,
-    /// Encrypts the data of other versions again.
+    /// Moves the data of older versions to the newest one.
     Rewrap(usize),
     /// Adds a version, or creates the key if it is missing.
     Rotate,
@@ -43,20 +41,24 @@ pub(super) enum Step {
     RotateNow,
     /// Imports a new version, also over an issued certificate.
     Import,
-    /// Repeats the import with this index.
+    /// Repeats an import; 0 is the last one.
     ImportAgain(usize),
     /// Returns to a version that only decrypts; 0 is the oldest.
     RollBack(usize),
     /// Retires a version that only decrypts; 0 is the oldest.
     Retire(usize),
+    /// Retires all such versions.
+    RetireAll,
     /// Stops a service, and deletes its reports.
     Forget(usize),
+    /// Removes the replica of an embedded service from the cluster, and deletes its folder.
+    Remove(usize),
     /// Takes its role away.
     Deny(usize),
     /// Revokes its identity.
     Revoke(usize),
     BackUp,
-    /// Replaces the node with the last backup.
+    /// Replaces the node with the last backup. The folders of the other replicas are lost.
     Restore,
     /// Makes a backup that only `RestoreVersions` uses.
     Archive,
@@ -64,9 +66,14 @@ pub(super) enum Step {
     RestoreVersions,
     /// Gives up all versions that findings name as lost.
     Discard,
+    /// Stops the only voter. The replicas that run still answer without a majority.
     Outage,
     Resume,
+    /// Lets so much time pass that stopped services count as silent.
+    FallSilent,
     PassDays(u32),
+    /// Waits until the earlier steps have had all their effects.
+    Settle,
     FollowAdvice,
 }
 
@@ -78,84 +85,71 @@ impl Kind {
     ];
 }
 
-impl History {
-    pub(super) fn generate(seed: u64) -> Self {
-        let mut random = StdRng::seed_from_u64(seed);
-        let kind = Kind::ALL[(seed % 3) as usize];
-        let mut steps = vec![Rotate];
-        steps.extend((0..SERVICES).filter(|_| random.random_bool(0.8)).map(Start));
-        steps.extend(random.random_bool(0.7).then_some(BackUp));
-        while steps.len() < MIN_STEPS {
-            for step in episode(&mut random, kind) {
-                if random.random_bool(0.15) {
-                    steps.push(single(&mut random, kind));
-                }
-                steps.extend(random.random_bool(0.92).then_some(step));
-            }
+impl Step {
+    /// One of each kind.
+    pub(super) const ALL: [Self; 30] = [
+        Self::Start(0),
+        Self::Stop(0),
+        Self::Stall(0),
+        Self::Close(0),
+        Self::Encrypt(0),
+        Self::Job(0),
+        Self::Seal,
+        Self::Rewrap(0),
+        Self::Rotate,
+        Self::RotateNow,
+        Self::Import,
+        Self::ImportAgain(0),
+        Self::RollBack(0),
+        Self::Retire(0),
+        Self::RetireAll,
+        Self::Forget(0),
+        Self::Remove(0),
+        Self::Deny(0),
+        Self::Revoke(0),
+        Self::BackUp,
+        Self::Restore,
+        Self::Archive,
+        Self::RestoreVersions,
+        Self::Discard,
+        Self::Outage,
+        Self::Resume,
+        Self::FallSilent,
+        Self::PassDays(0),
+        Self::Settle,
+        Self::FollowAdvice,
+    ];
+
+    pub(super) fn works_offline(self) -> bool {
+        matches!(
+            self,
+            Self::Start(_)
+                | Self::Stop(_)
+                | Self::Stall(_)
+                | Self::Close(_)
+                | Self::Encrypt(_)
+                | Self::Job(_)
+                | Self::Seal
+                | Self::Rewrap(_)
+                | Self::Outage
+                | Self::Resume
+                | Self::Restore
+                | Self::Settle
+        )
+    }
+
+    /// Whether the cluster may add a version by itself afterwards. The model must see it before an outage hides it.
+    pub(super) fn must_settle(self, kind: Kind) -> bool {
+        match self {
+            Self::Restore | Self::RestoreVersions | Self::Discard | Self::PassDays(_) => true,
+            Self::RotateNow => kind != Kind::NamedKey,
+            _ => false,
         }
-        steps.push(FollowAdvice);
-        let seed = Some(seed);
-        Self { seed, kind, steps }
     }
 }
 
-/// Steps that belong together. Independent steps would seldom get as far as a retirement.
-fn episode(random: &mut StdRng, kind: Kind) -> Vec<Step> {
-    let one = random.random_range(0..SERVICES);
-    let other = (one + random.random_range(1..SERVICES)) % SERVICES;
-    let version = random.random_range(0..3);
-    match random.random_range(0..17) {
-        0 => vec![Encrypt(one), Rotate, Rewrap(other), Retire(version)],
-        1 => vec![Stop(one), Rotate, Encrypt(other), Outage, Start(one)],
-        2 => vec![Forget(one), Rotate, Retire(0), Outage, Job(one), Resume],
-        3 => vec![BackUp, Rotate, Encrypt(one), Restore],
-        4 => vec![Encrypt(one), Stop(one), Restore, Rotate, Encrypt(other)],
-        5 => vec![Stop(one), Rotate, Rotate, RollBack(version), Encrypt(other)],
-        6 => vec![Encrypt(one), PassDays(70), Encrypt(other)],
-        7 => vec![Job(one), RotateNow, Retire(version), Outage, Encrypt(one)],
-        8 => vec![Restore, FollowAdvice, RollBack(version), Encrypt(one)],
-        9 => vec![Forget(one), Restore, Rotate, Outage, Job(one)],
-        10 => vec![FollowAdvice, Retire(version), BackUp],
-        11 => vec![BackUp, Rotate, Seal, Restore, Seal, Discard],
-        12 => vec![BackUp, Rotate, Archive, Stop(one), Restore, RestoreVersions],
-        13 => vec![Seal, Archive, Rotate, Retire(0), Outage, Seal, Resume, Seal],
-        14 => vec![Rotate, Stop(one), Restore, Discard, Outage, Job(one)],
-        _ => vec![single(random, kind), single(random, kind), Encrypt(one)],
-    }
-}
-
-fn single(random: &mut StdRng, kind: Kind) -> Step {
-    let service = random.random_range(0..SERVICES);
-    let version = random.random_range(0..3);
-    match random.random_range(0..24) {
-        0 => Start(service),
-        1 => Stop(service),
-        2 => Encrypt(service),
-        3 => Job(service),
-        4 => Rewrap(service),
-        5 => RotateNow,
-        6 if kind != Kind::NamedKey => Import,
-        7 if kind == Kind::ImportedCertificate => ImportAgain(version),
-        8 => RollBack(version),
-        9 => Retire(version),
-        10 => Forget(service),
-        11 => Deny(service),
-        // One service remains to decrypt.
-        12 => Revoke(service.max(1)),
-        13 => BackUp,
-        14 => Restore,
-        15 => Outage,
-        16 => Resume,
-        17 => PassDays(35),
-        18 | 19 => FollowAdvice,
-        20 => Seal,
-        21 => Discard,
-        22 => RestoreVersions,
-        _ => Rotate,
-    }
-}
-
-pub(super) const SERVICES: usize = 3;
+pub(super) const SERVICES: usize = 5;
 /// The only service that has no cache.
 pub(super) const WITHOUT_CACHE: usize = 2;
-const MIN_STEPS: usize = 24;
+/// The services that embed a replica. The others connect over the network.
+pub(super) const EMBEDDED: [usize; 2] = [3, 4];

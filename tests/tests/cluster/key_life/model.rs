@@ -28,6 +28,8 @@ pub(super) struct Model {
     decided: Option<usize>,
     backup: Records,
     restores: usize,
+    /// The number of versions that were seen before the last restore.
+    restored_versions: usize,
 }
 
 /// The versions in the cluster.
@@ -43,6 +45,8 @@ pub(super) struct Data {
     pub(super) version: usize,
     /// False once an operator has given up its version.
     pub(super) is_needed: bool,
+    /// The versions that had a successor when a rewrap wrote it. Their retirement must not lose it.
+    pub(super) outlasts: BTreeSet<usize>,
 }
 
 /// The versions of one service.
@@ -68,6 +72,8 @@ pub(super) struct Records {
     pub(super) rights: [Right; SERVICES],
     /// The services that have reported, and were not forgotten.
     pub(super) known: BTreeSet<usize>,
+    /// A service cannot have reported that it encrypts with any other version than these.
+    may_use: [BTreeSet<usize>; SERVICES],
     /// The versions whose successors need not wait.
     pub(super) withdrawn: BTreeSet<usize>,
     retired: BTreeSet<usize>,
@@ -84,8 +90,11 @@ pub(super) enum Right {
 impl Model {
     /// Judges the next state of the cluster. The versions from `first_new` on were not seen before.
     pub(super) fn observe(&mut self, stored: Stored, first_new: usize) {
-        for holder in self.holders.iter_mut().filter(|it| it.has_run) {
-            holder.may_have.extend(&stored.all);
+        for (holder, may_use) in self.holders.iter_mut().zip(&mut self.records.may_use) {
+            if holder.has_run {
+                holder.may_have.extend(&stored.all);
+                may_use.extend(stored.active);
+            }
         }
         if stored == self.stored {
             return;
@@ -125,18 +134,39 @@ impl Model {
         );
     }
 
-    fn check_activation(&self, old: usize, new: usize) {
+    fn check_activation(&mut self, old: usize, new: usize) {
         if self.records.withdrawn.contains(&old) || self.versions[old].is_near_its_end() {
             return;
         }
-        for &service in &self.records.known {
-            let is_awaited =
-                service != WITHOUT_CACHE && self.records.rights[service] != Right::Revoked;
+        for service in self.entitled_holders() {
+            if service == WITHOUT_CACHE {
+                continue;
+            }
+            let holder = &mut self.holders[service];
             assert!(
-                !is_awaited || self.holders[service].may_have.contains(&new),
-                "#{new} encrypts, but service-{service} has never had it"
+                holder.may_have.contains(&new),
+                "#{new} encrypts, but service {service} has never had it"
             );
+            // A report from before a restore does not prove that the cache still has the version.
+            if new >= self.restored_versions {
+                holder.must_have.insert(new);
+            }
         }
+    }
+
+    /// A service that must keep every version from being retired.
+    pub(super) fn outdated_holder(&self) -> Option<usize> {
+        let active = self.stored.active?;
+        let mut holders = self.entitled_holders().into_iter();
+        holders.find(|it| !self.records.may_use[*it].contains(&active))
+    }
+
+    /// The known services whose identity is not revoked.
+    fn entitled_holders(&self) -> Vec<usize> {
+        let known = self.records.known.iter().copied();
+        known
+            .filter(|it| self.records.rights[*it] != Right::Revoked)
+            .collect()
     }
 
     /// Whether the version in use had been replaced before a restore, perhaps because it had leaked.
@@ -153,7 +183,7 @@ impl Model {
 
     pub(super) fn discard(&mut self, version: usize) {
         self.decide(version);
-        self.retire(version);
+        self.give_up(version);
     }
 
     /// The version whose loss a finding reports.
@@ -163,7 +193,12 @@ impl Model {
     }
 
     /// Without a service, it is from the sealer.
-    pub(super) fn add_data(&mut self, service: Option<usize>, ciphertext: Ciphertext) -> usize {
+    pub(super) fn add_data(
+        &mut self,
+        service: Option<usize>,
+        ciphertext: Ciphertext,
+        outlasts: BTreeSet<usize>,
+    ) -> usize {
         let version = self
             .versions
             .iter()
@@ -179,12 +214,36 @@ impl Model {
             ciphertext,
             version,
             is_needed: true,
+            outlasts,
         });
         version
     }
 
-    /// Gives up the data that exists now, but not what a service encrypts with the version later.
+    /// The operator accepts only the loss of data that nobody has rewrapped since the version got a successor.
     pub(super) fn retire(&mut self, version: usize) {
+        for data in self.needed_data().filter(|it| it.version == version) {
+            assert!(
+                !data.outlasts.contains(&version),
+                "the retirement of #{version} loses {}, whose rewrap has succeeded after the rotation",
+                data.ciphertext.plaintext
+            );
+        }
+        self.give_up(version);
+    }
+
+    pub(super) fn is_retired(&self, version: usize) -> bool {
+        self.records.retired.contains(&version)
+    }
+
+    /// The folder of an embedded service is gone, and so is its membership.
+    pub(super) fn lose_replica(&mut self, service: usize) {
+        self.holders[service] = Holder::default();
+        self.records.known.remove(&service);
+        self.records.may_use[service].clear();
+    }
+
+    /// Gives up the data that exists now, but not what a service encrypts with the version later.
+    fn give_up(&mut self, version: usize) {
         println!("\t#{version} is given up");
         self.stored.all.remove(&version);
         self.sealed.take_if(|it| *it == version);
@@ -208,6 +267,7 @@ impl Model {
         self.records = self.backup.clone();
         self.decided = None;
         self.restores += 1;
+        self.restored_versions = self.versions.len();
         self.restored_revision = revision;
         for holder in &mut self.holders {
             holder.knows_of_denial = false;
@@ -228,6 +288,11 @@ impl Model {
 }
 
 impl Stored {
+    /// All but the newest version.
+    pub(super) fn replaced(&self) -> BTreeSet<usize> {
+        &self.all - &self.waiting.or(self.active).into_iter().collect()
+    }
+
     /// One of the versions that only decrypt.
     pub(super) fn older(&self, choice: usize) -> Option<usize> {
         let all = self.all.iter().copied();

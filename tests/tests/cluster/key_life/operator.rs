@@ -16,10 +16,11 @@ use holdfast_model::{
 use holdfast_tests::harness::clock::Clock;
 
 use super::{
-    NAME,
+    NAME, eventually,
     history::Kind,
     model::Stored,
-    server::{Server, identity},
+    server::Server,
+    service::is_from,
     version::{Version, certificate_id},
 };
 
@@ -158,13 +159,32 @@ impl Operator<'_> {
         })
     }
 
+    /// By instance, because the replicas share an identity.
     pub(super) fn forget(&self, service: &str) {
-        let options = ForgetOptions {
-            identity: Some(identity(service)),
-            ..ForgetOptions::default()
-        };
-        self.server
-            .call(async |client| client.fleet().forget(self.prefix(), options).await.unwrap());
+        for report in self.reports().iter().filter(|it| is_from(it, service)) {
+            let options = ForgetOptions {
+                instance: Some(report.instance.clone()),
+                ..ForgetOptions::default()
+            };
+            self.server
+                .call(async |client| client.fleet().forget(self.prefix(), options).await.unwrap());
+        }
+    }
+
+    /// Rotates a named key that has no holders. Once that is done, the leader has also decided on every other named key.
+    pub(super) fn await_decision(&self) {
+        let name: TransitName = "witness".parse().unwrap();
+        self.server.call(async |client| {
+            client.transit().create_if_absent(&name).await.unwrap();
+            client.transit().rotate(&name, "").await.unwrap();
+        });
+        eventually(|| {
+            let key = self
+                .server
+                .call(async |client| client.transit().get(&name).await)?;
+            ensure!(key.pending().is_none(), "a key without holders waits");
+            Ok(())
+        });
     }
 
     pub(super) fn reports(&self) -> Vec<FleetEntry> {

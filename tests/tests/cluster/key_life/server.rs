@@ -6,7 +6,7 @@ use std::{
     process::Command,
 };
 
-use holdfast_client::{Client, ClientKey, Context};
+use holdfast_client::{Client, ClientKey, Context, Role};
 use holdfast_server::{Embedded, node::Node};
 use holdfast_tests::harness::binaries;
 use tokio::runtime::Runtime;
@@ -47,12 +47,7 @@ impl Server {
             .listen(&self.address)
             .found("keys")
             .recovery_secret(RECOVERY_SECRET);
-        let runtime = new_runtime();
-        let starting =
-            runtime.spawn(async { tokio::time::timeout(TIMEOUT, replica.start()).await });
-        let node = runtime.block_on(starting).unwrap().unwrap().unwrap();
-        runtime.block_on(node.ready_within(TIMEOUT)).unwrap();
-        self.running = Some((node, runtime));
+        self.running = Some(launch(replica, true));
     }
 
     pub(super) fn stop(&mut self) {
@@ -65,6 +60,22 @@ impl Server {
     pub(super) fn call<T>(&self, call: impl AsyncFnOnce(Client) -> T) -> T {
         let (node, runtime) = self.running.as_ref().expect("the node runs");
         runtime.block_on(async { call(node.client().with_timeout(TIMEOUT)).await })
+    }
+
+    pub(super) fn learner_token(&self) -> String {
+        self.call(async |client| {
+            let cluster = client.cluster();
+            let created = cluster.create_token(Role::Learner, DAY, None).await;
+            created.unwrap().token
+        })
+    }
+
+    pub(super) fn remove_member(&self, name: &str) {
+        self.call(async |client| {
+            let members = client.cluster().member_list().await.unwrap().members;
+            let member = members.iter().find(|it| it.name == name).unwrap();
+            client.cluster().remove(member.id).await.unwrap();
+        });
     }
 
     pub(super) fn back_up(&self) {
@@ -135,7 +146,17 @@ impl Drop for Server {
     }
 }
 
-pub(super) fn identity(name: &str) -> String {
+pub(super) fn launch(replica: Embedded, awaits_majority: bool) -> (Node, Runtime) {
+    let runtime = new_runtime();
+    let starting = runtime.spawn(async { tokio::time::timeout(TIMEOUT, replica.start()).await });
+    let node = runtime.block_on(starting).unwrap().unwrap().unwrap();
+    if awaits_majority {
+        runtime.block_on(node.ready_within(TIMEOUT)).unwrap();
+    }
+    (node, runtime)
+}
+
+fn identity(name: &str) -> String {
     format!("client/{name}")
 }
 

@@ -1,24 +1,26 @@
-//! Takes the steps of a history, and tells the model what they have done.
+//! The cluster and the services of a history. Each action tells the model what it has done.
 
 use std::{
     collections::BTreeSet,
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
-use anyhow::{Context as _, Result, ensure};
-use holdfast_client::certificates::KeyedCertificate;
+use anyhow::{Result, ensure};
+use holdfast_client::{Standing, certificates::KeyedCertificate};
 use holdfast_model::lost_key::LossState;
 use holdfast_tests::harness::clock::Clock;
 
 use super::{
-    DAY, advice, checks, eventually,
-    history::{Kind, SERVICES, Step, WITHOUT_CACHE},
+    DAY, checks,
+    coverage::{Coverage, Situation},
+    eventually,
+    history::{EMBEDDED, Kind, SERVICES, WITHOUT_CACHE},
     model::{Model, Right, Stored},
     operator::{Operator, self_signed},
     sealer::Sealer,
     server::Server,
     service::Service,
-    version::certificate_id,
+    version::{Ciphertext, certificate_id},
 };
 
 pub(super) struct World {
@@ -26,17 +28,21 @@ pub(super) struct World {
     pub(super) services: [Service; SERVICES],
     pub(super) server: Server,
     pub(super) model: Model,
+    pub(super) coverage: Coverage,
     sealer: Sealer,
-    archive: Option<Vec<u8>>,
-    clock: Clock,
+    pub(super) archive: Option<Vec<u8>>,
+    pub(super) clock: Clock,
     /// The identities expire soon after this.
-    end: SystemTime,
-    imports: Vec<KeyedCertificate>,
+    pub(super) end: SystemTime,
+    pub(super) imports: Vec<KeyedCertificate>,
 }
 
 impl World {
-    pub(super) fn new(kind: Kind, server: Server, clock: Clock) -> Self {
-        let services = std::array::from_fn(|index| Service::new(&server, kind, index));
+    pub(super) fn new(kind: Kind, server: Server, replica_ports: [u16; 2], clock: Clock) -> Self {
+        let services = std::array::from_fn(|index| match EMBEDDED.binary_search(&index) {
+            Ok(place) => Service::embedded(&server, kind, index, replica_ports[place]),
+            Err(_) => Service::new(&server, kind, index),
+        });
         let sealer = Sealer::new(&server);
         server.back_up();
         Self {
@@ -44,6 +50,7 @@ impl World {
             services,
             server,
             model: Model::default(),
+            coverage: Coverage::default(),
             sealer,
             archive: None,
             end: clock.now + 300 * DAY,
@@ -52,108 +59,27 @@ impl World {
         }
     }
 
-    /// An error means that the step is not possible now. A violated property panics.
-    pub(super) fn take(&mut self, step: Step) -> Result<()> {
-        self.clock.advance(Duration::from_secs(1)).unwrap();
-        let works_offline = matches!(
-            step,
-            Step::Start(_)
-                | Step::Stop(_)
-                | Step::Encrypt(_)
-                | Step::Job(_)
-                | Step::Seal
-                | Step::Rewrap(_)
-                | Step::Outage
-                | Step::Restore
-        );
-        if !works_offline && !self.server.is_running() {
-            self.server.start();
-            self.check();
-        }
-        match step {
-            Step::Start(service) => self.start(service)?,
-            Step::Stop(service) => self.stop(service),
-            Step::Encrypt(service) => self.encrypt_new_data(service)?,
-            Step::Job(service) => {
-                self.stop(service);
-                let result = self.encrypt_new_data(service);
-                self.stop(service);
-                result?;
-            }
-            Step::Seal => self.seal()?,
-            Step::Rewrap(service) => {
-                let mut older = self.model.holders[service].must_have.clone();
-                older.retain(|it| Some(*it) != self.model.stored.active);
-                self.rewrap(service, &older)?;
-            }
-            Step::Rotate => self.rotate(),
-            Step::RotateNow => {
-                let active = self.model.stored.active.context("there is no key")?;
-                self.operator()
-                    .replace_at_once(&self.model.versions[active].id)?;
-                self.model.records.withdrawn.insert(active);
-            }
-            Step::Import => self.import(),
-            Step::ImportAgain(choice) => {
-                let certificate = &self.imports[choice % self.imports.len()];
-                self.operator().import(certificate)?;
-                let id = certificate_id(certificate.chain());
-                let version = self.model.versions.iter().position(|it| it.id == id);
-                self.model.chosen.extend(version);
-            }
-            Step::RollBack(choice) => {
-                let version = self.model.stored.older(choice).context("no version")?;
-                self.operator()
-                    .roll_back(&self.model.versions[version].id)?;
-                self.model.chosen.insert(version);
-            }
-            Step::Retire(choice) => {
-                let version = self.model.stored.older(choice).context("no version")?;
-                self.operator().retire(&self.model.versions[version].id)?;
-                self.model.retire(version);
-            }
-            Step::Forget(service) => self.forget(service),
-            Step::Deny(service) => self.set_right(service, Right::Denied)?,
-            Step::Revoke(service) => self.set_right(service, Right::Revoked)?,
-            Step::BackUp => {
-                self.server.back_up();
-                self.model.back_up();
-            }
-            Step::Restore => {
-                self.server.restore();
-                self.server.start();
-                self.pass(Duration::ZERO);
-                let stored = self.read();
-                let status = self
-                    .server
-                    .call(async |client| client.cluster().status().await);
-                self.model.restore(stored, status.unwrap().revision);
-            }
-            Step::Archive => self.archive = Some(self.server.new_backup()),
-            Step::RestoreVersions => {
-                ensure!(self.model.stored.active.is_some(), "there is no key");
-                let archive = self.archive.clone().context("there is no archive")?;
-                self.operator().restore_versions(archive)?;
-            }
-            Step::Discard => {
-                let lost = self.reported_losses();
-                ensure!(!lost.is_empty(), "nothing is lost");
-                lost.into_iter().try_for_each(|it| self.discard(it))?;
-            }
-            Step::Outage => self.server.stop(),
-            Step::Resume => {}
-            Step::PassDays(days) => {
-                ensure!(self.clock.now + days * DAY < self.end, "the time is up");
-                self.pass(days * DAY);
-            }
-            Step::FollowAdvice => advice::follow(self),
-        }
-        Ok(())
-    }
-
-    /// Waits until the last step has had all its effects, and the properties hold.
-    pub(super) fn check(&mut self) {
+    /// Waits until the steps have had all their effects, and the properties hold.
+    pub(super) fn settle(&mut self) {
         eventually(|| checks::all(self));
+        let is_waiting = self.server.is_running() && self.model.stored.waiting.is_some();
+        if !is_waiting || self.kind != Kind::NamedKey {
+            return;
+        }
+        // A wrong activation shows only in the leader's next round.
+        self.operator().await_decision();
+        self.observe();
+        let reports = self.operator().reports();
+        let absent = Vec::from_iter(checks::absent_holders(self, &reports));
+        if let [(service, report)] = absent[..]
+            && report.standing() == Standing::Stale
+        {
+            self.coverage.count(if EMBEDDED.contains(&service) {
+                Situation::WaitForSilentReplica
+            } else {
+                Situation::WaitForSilentService
+            });
+        }
     }
 
     pub(super) fn operator(&self) -> Operator<'_> {
@@ -163,9 +89,12 @@ impl World {
         }
     }
 
-    /// The services that run and have the right.
+    /// The services that run, are not stalled, and have the right.
     pub(super) fn working(&self) -> Vec<usize> {
-        let works = |it: &usize| self.services[*it].is_running() && self.model.has_right(*it);
+        let works = |it: &usize| {
+            let service = &self.services[*it];
+            service.is_running() && !service.is_stalled() && self.model.has_right(*it)
+        };
         (0..SERVICES).filter(works).collect()
     }
 
@@ -176,7 +105,7 @@ impl World {
             let stored = self.read();
             self.model.observe(stored, first_new);
             for (holder, service) in self.model.holders.iter_mut().zip(&self.services) {
-                holder.has_run = service.is_running();
+                holder.has_run = service.is_listening();
             }
         }
     }
@@ -189,16 +118,40 @@ impl World {
         operator.read(&mut self.model.versions)
     }
 
+    pub(super) fn restore(&mut self) {
+        for service in EMBEDDED {
+            self.services[service].lose_replica();
+        }
+        self.server.restore();
+        self.server.start();
+        self.pass(Duration::ZERO);
+        let stored = self.read();
+        let status = self
+            .server
+            .call(async |client| client.cluster().status().await);
+        self.model.restore(stored, status.unwrap().revision);
+        for service in EMBEDDED {
+            self.model.lose_replica(service);
+        }
+    }
+
+    /// Precedes each call. A stall ends only with that call.
     pub(super) fn start(&mut self, index: usize) -> Result<()> {
+        self.model.holders[index].has_run = true;
         if self.services[index].is_running() {
             return Ok(());
         }
-        self.model.holders[index].has_run = true;
+        if self.services[index].must_join() {
+            ensure!(self.server.is_running(), "it cannot join");
+            self.services[index].join(&self.server);
+        }
         if self.must_start(index) {
             let start = Instant::now();
             eventually(|| self.services[index].start());
             // Even a job reports before it first stores a key, unless that takes too long.
-            if self.model.holders[index].may_have.is_empty() && start.elapsed() < QUICK_START {
+            let is_first = self.model.holders[index].may_have.is_empty();
+            let has_stored = index != WITHOUT_CACHE && !self.services[index].lacks_encryptor();
+            if is_first && has_stored && start.elapsed() < QUICK_START {
                 self.model.records.known.insert(index);
             }
             return Ok(());
@@ -218,9 +171,20 @@ impl World {
         }
     }
 
+    pub(super) fn wake(&mut self, index: usize) {
+        self.model.holders[index].has_run |= self.services[index].is_running();
+        self.services[index].wake();
+    }
+
     pub(super) fn stop(&mut self, index: usize) {
+        self.close(index);
         self.services[index].stop();
         self.observe();
+    }
+
+    pub(super) fn close(&mut self, index: usize) {
+        self.wake(index);
+        self.services[index].close();
         let holder = &mut self.model.holders[index];
         holder.knows_of_denial = false;
         if index == WITHOUT_CACHE {
@@ -228,13 +192,20 @@ impl World {
         }
     }
 
-    fn encrypt_new_data(&mut self, service: usize) -> Result<()> {
+    pub(super) fn encrypt_new_data(&mut self, service: usize) -> Result<()> {
         self.start(service)?;
-        self.encrypt(service, &format!("text {}", self.model.data.len()))
+        let plaintext = format!("text {}", self.model.data.len());
+        let ciphertext = self.services[service].encrypt(&plaintext)?;
+        self.add_data(service, ciphertext, BTreeSet::new());
+        Ok(())
     }
 
-    fn encrypt(&mut self, service: usize, plaintext: &str) -> Result<()> {
-        let ciphertext = self.services[service].encrypt(plaintext)?;
+    pub(super) fn add_data(
+        &mut self,
+        service: usize,
+        ciphertext: Ciphertext,
+        outlasts: BTreeSet<usize>,
+    ) {
         let has_the_key = self.services[service].decrypt(&ciphertext).is_ok();
         if !self
             .model
@@ -244,11 +215,23 @@ impl World {
         {
             self.observe();
         }
-        let version = self.model.add_data(Some(service), ciphertext);
-        if has_the_key {
+        let version = self.model.add_data(Some(service), ciphertext, outlasts);
+        // Nobody else has a retired version, so the service must keep it.
+        let is_last_copy = self.model.is_retired(version) && self.model.has_right(service);
+        if has_the_key || is_last_copy {
             self.model.holders[service].must_have.insert(version);
         }
-        Ok(())
+        if is_last_copy {
+            self.coverage.count(Situation::EncryptionWithRetiredVersion);
+        }
+        if self.server.is_running() {
+            return;
+        }
+        if EMBEDDED.contains(&service) {
+            self.coverage.count(Situation::EncryptionByLoneReplica);
+        } else if !EMBEDDED.iter().any(|it| self.services[*it].is_listening()) {
+            self.coverage.count(Situation::EncryptionInOutage);
+        }
     }
 
     /// Runs the sealer. Even if it fails, it must report that the cluster lacks the version of its last run.
@@ -268,7 +251,7 @@ impl World {
             }
             Ok(sealed)
         });
-        self.model.add_data(None, sealed?);
+        self.model.add_data(None, sealed?, BTreeSet::new());
         Ok(())
     }
 
@@ -285,21 +268,6 @@ impl World {
             .decide(&self.model.versions[version].id, LossState::Discarded)?;
         self.model.discard(version);
         Ok(())
-    }
-
-    /// The old ciphertexts remain needed until their version is retired.
-    pub(super) fn rewrap(&mut self, service: usize, versions: &BTreeSet<usize>) -> Result<()> {
-        self.start(service)?;
-        let mut plaintexts = BTreeSet::new();
-        for data in self.model.needed_data() {
-            if versions.contains(&data.version) {
-                self.services[service].decrypt(&data.ciphertext)?;
-                plaintexts.insert(data.ciphertext.plaintext.clone());
-            }
-        }
-        plaintexts
-            .iter()
-            .try_for_each(|it| self.encrypt(service, it))
     }
 
     pub(super) fn rotate(&mut self) {
@@ -325,6 +293,24 @@ impl World {
         self.stop(service);
         self.operator().forget(&self.services[service].name);
         self.model.records.known.remove(&service);
+    }
+
+    pub(super) fn remove(&mut self, index: usize) -> Result<()> {
+        let service = &mut self.services[index];
+        ensure!(!service.must_join(), "it is no member");
+        self.server.remove_member(&service.name);
+        if service.is_running() {
+            eventually(|| {
+                ensure!(
+                    service.encrypt("probe").is_err(),
+                    "it encrypts after its removal"
+                );
+                Ok(())
+            });
+        }
+        service.lose_replica();
+        self.model.lose_replica(index);
+        Ok(())
     }
 
     pub(super) fn set_right(&mut self, service: usize, right: Right) -> Result<()> {
