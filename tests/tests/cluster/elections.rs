@@ -173,3 +173,30 @@ async fn leadership_survives_a_failover_and_ends_with_its_process() {
 }
 
 const TERMS: usize = 4;
+
+/// The streams of the holds are spread over all nodes. Without evidence from the stream, a connection ends only after 30 s.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: waits for a frozen node"]
+async fn holds_hear_of_their_end_while_a_follower_is_frozen() {
+    let mut cluster = Cluster::start().await.unwrap();
+    let client = cluster.client().await.unwrap();
+    let mut guards = Vec::new();
+    for number in 0..18 {
+        let name = format!("jobs/{number}");
+        let options = LockOptions {
+            ttl: Duration::from_secs(3600),
+            wait: None,
+        };
+        guards.push(client.lock(&name, options).await.unwrap());
+    }
+    let follower = cluster.follower(&client).await.unwrap();
+    cluster.freeze(follower);
+    let patient = client.with_timeout(TIMEOUT);
+    for guard in &guards {
+        patient.delete(guard.key().clone()).await.unwrap();
+    }
+    let all_lost = futures::future::join_all(guards.iter().map(|guard| guard.lost()));
+    let before_the_connection_ends = Duration::from_secs(20);
+    let told = tokio::time::timeout(before_the_connection_ends, all_lost).await;
+    assert!(told.is_ok(), "a holder has stayed with the frozen node");
+}

@@ -242,7 +242,7 @@ impl Observer {
         match &mut self.responses {
             Some((responses, cut_off)) => tokio::select! {
                 response = responses.message() => response?.ok_or_else(ended),
-                _ = cut_off => Err(Status::unavailable("the node has no majority")),
+                _ = cut_off => Err(Status::unavailable("the node is silent or has no majority")),
             },
             None => Err(ended()),
         }

@@ -6,7 +6,7 @@
 use holdfast_proto::Revision;
 use tokio::sync::Semaphore;
 
-use crate::{Client, Lease};
+use crate::{Client, Entry, Lease};
 
 /// The holds of one client that observe their keys. Their streams share connections with the renewals of their leases, and
 /// must leave room for those.
@@ -30,12 +30,28 @@ pub(super) async fn run(client: Client, name: String, lease: Lease, token: Revis
 }
 
 async fn until_replaced(client: &Client, name: &str, lease: &Lease, token: Revision) {
-    let _permit = client.observed_holds().0.acquire().await;
+    let election = client.election(name);
+    let is_own = |holder: &Entry| (holder.lease, holder.created) == (Some(lease.id()), token);
+    // A hold that has to wait for a stream asks as often as it renews its lease.
+    let asking = async {
+        loop {
+            tokio::time::sleep(lease.ttl() / 3).await;
+            if let Ok(holder) = election.leader().await
+                && !holder.as_ref().is_some_and(is_own)
+            {
+                return;
+            }
+        }
+    };
+    let _permit = tokio::select! {
+        permit = client.observed_holds().0.acquire() => permit,
+        () = asking => return,
+    };
     // Each stream begins with a linearizable read, so it shows nothing from before the grant.
-    let mut observer = client.election(name).observe_on_shared_connection();
+    let mut observer = election.observe_on_shared_connection();
     loop {
         match observer.next().await {
-            Ok(Some(holder)) if (holder.lease, holder.created) == (Some(lease.id()), token) => {}
+            Ok(Some(holder)) if is_own(&holder) => {}
             Ok(_) => return,
             Err(error) => {
                 tracing::debug!(name, %error, "the key of a lock cannot be observed");

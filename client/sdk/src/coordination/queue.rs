@@ -263,8 +263,9 @@ fn deadline_as_default<T: Default>(
     }
 }
 
-/// The longest wait in one call. A frozen server is detected much earlier, by HTTP/2 pings.
-const MAX_WAIT: Duration = Duration::from_secs(600);
+/// The longest wait in one call, which is also the longest that an agent forwards. A frozen server is detected much earlier,
+/// by HTTP/2 pings.
+const MAX_WAIT: Duration = Duration::from_secs(300);
 /// How long the next call has to take over the place in the queue.
 const OVERLAP: Duration = Duration::from_secs(60);
 const MIN_WAIT: Duration = Duration::from_millis(50);

@@ -191,3 +191,19 @@ async fn a_waiter_keeps_its_place_beyond_ten_minutes() {
     holder.release().await.unwrap();
     assert!(early.await.unwrap() < late.await.unwrap());
 }
+
+#[tokio::test]
+async fn a_hold_beyond_the_observed_ones_also_ends_with_its_key() {
+    let site = Site::new(1);
+    let node = start(site.replica(0)).await;
+    let client = node.client().with_timeout(TIMEOUT);
+    let mut taking = tokio::task::JoinSet::new();
+    for number in 0..512 {
+        let (client, name) = (client.clone(), format!("jobs/{number}"));
+        taking.spawn(async move { client.lock(&name, PATIENT).await.unwrap() });
+    }
+    let _others = taking.join_all().await;
+    let last = client.lock("last", LockOptions::default()).await.unwrap();
+    client.delete(last.key().clone()).await.unwrap();
+    in_time(last.lost()).await;
+}

@@ -95,12 +95,17 @@ impl Node {
         });
     }
 
-    /// For a stream that is silent while nothing happens: returns when its connection leads to no majority.
+    /// For a stream that is silent while nothing happens: returns when its connection leads to no majority, or when the node
+    /// answers not even pings.
     pub(crate) async fn until_cut_off(self: Arc<Self>, channel: Carrier) {
-        sleep(TIMEOUT).await;
-        while self.link.is_none() || self.has_majority(channel.clone()).await != Some(false) {
+        let without_majority = async {
             sleep(TIMEOUT).await;
-        }
+            while self.link.is_none() || self.has_majority(channel.clone()).await != Some(false) {
+                sleep(TIMEOUT).await;
+            }
+            Ok(())
+        };
+        drop(self.unless_silent(without_majority).await);
     }
 
     /// `None`: the node does not answer. It may only be busy, and more handshakes would keep it so.
