@@ -4,6 +4,7 @@
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use holdfast_proto::Value;
 use serde::{Deserialize, Serialize};
+use serde_json::Value as Json;
 
 use super::{
     Document, FileFormat, FormatError, InvalidFile, RenderError, WarningReason, findings::Findings,
@@ -30,6 +31,9 @@ struct EtcdRange {
 struct EtcdPair {
     key: String,
     value: Option<String>,
+    /// A number, which etcd's gateway writes as text. It is left out if there is no lease.
+    #[serde(skip_serializing)]
+    lease: Option<Json>,
 }
 
 pub(super) fn read_consul(text: &str, found: &mut Findings) {
@@ -49,13 +53,21 @@ pub(super) fn read_consul(text: &str, found: &mut Findings) {
 
 pub(super) fn read_etcd(text: &str, found: &mut Findings) {
     let range = parse::<EtcdRange>(text, FileFormat::Etcd, found);
-    let pairs = range.map(|range| range.kvs).unwrap_or_default();
+    let mut pairs = range.map(|range| range.kvs).unwrap_or_default();
+    // Without its lease, the key of a lock would block that lock for good.
+    let has_lease =
+        |pair: &mut EtcdPair| pair.lease.as_ref().is_some_and(|id| id != 0 && id != "0");
+    for leased in pairs.extract_if(.., has_lease) {
+        let key = BASE64_STANDARD.decode(&leased.key).unwrap_or_default();
+        let what = format!("the leased key {}", key_of(&String::from_utf8_lossy(&key)));
+        found.warn(&what, None, WarningReason::LeftOut);
+    }
     if !pairs.is_empty() && pairs.iter().all(|pair| pair.value.is_none()) {
         let detail = "there are only keys; repeat `etcdctl get` without --keys-only";
         return found.add(FormatError::line(None, FileFormat::Etcd, detail));
     }
     let mut has_slash = false;
-    for EtcdPair { key, value } in pairs {
+    for EtcdPair { key, value, .. } in pairs {
         match BASE64_STANDARD.decode(&key).map(String::from_utf8) {
             Ok(Ok(key)) => {
                 has_slash |= key.starts_with('/');
@@ -165,6 +177,7 @@ pub(super) fn write_etcd(entries: &[(String, Value)]) -> Result<String, RenderEr
     let pairs = write(entries, |key, value| EtcdPair {
         key: BASE64_STANDARD.encode(key),
         value,
+        lease: None,
     })?;
     let count = entries.len();
     Ok(format!(

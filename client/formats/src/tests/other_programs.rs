@@ -83,7 +83,8 @@ fn exports_of_consul_and_etcd_are_recognised_and_imported() {
     ]"#;
     let etcd = r#"{"header":{"cluster_id":1,"member_id":2,"revision":3,"raft_term":4},"kvs":[
         {"key":"L2FwcC9wb3J0","create_revision":2,"mod_revision":3,"version":1,"value":"ODA4MA=="},
-        {"key":"YXBwL2VtcHR5","create_revision":2,"mod_revision":3,"version":1}],"count":2}"#;
+        {"key":"YXBwL2VtcHR5","create_revision":2,"mod_revision":3,"version":1},
+        {"key":"YXBwL2pvYi8xZg==","create_revision":3,"mod_revision":3,"version":1,"lease":31}],"count":3}"#;
     for (file, expected) in [(consul, FileFormat::Consul), (etcd, FileFormat::Etcd)] {
         let detected = FileFormat::detect(Path::new("kv.json"), file.as_bytes());
         assert_eq!(detected, Some(expected));
