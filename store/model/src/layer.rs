@@ -210,3 +210,20 @@ mod tests {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_value_directly_below_the_prefix_makes_a_lock_key_an_address() {
+        let lease = LeaseId::new(0x1f);
+        for blank in [Value::Text(String::new()), Value::Bytes(Vec::new().into())] {
+            assert!(is_lock(b"1f", lease, Some(&blank)));
+        }
+        let address = Value::from("10.0.0.9");
+        assert!(!is_lock(b"1f", lease, Some(&address)));
+        assert!(is_lock(b"job/1f", lease, Some(&address)));
+        assert!(!is_lock(b"job/1f", None, Some(&address)));
+    }
+}

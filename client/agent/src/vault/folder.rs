@@ -8,8 +8,8 @@ use holdfast_client::{
     Key, Secret, Value, formats,
     secret::{self, SecretType},
 };
-use holdfast_model::layer::{Layer, Selector, split_name};
-use holdfast_proto::{folder_versions::FolderVersions, v1};
+use holdfast_model::layer::{self, Layer, Selector, split_name};
+use holdfast_proto::{LeaseId, folder_versions::FolderVersions, v1};
 use serde_json::{Value as Json, json};
 
 use super::reply::Failure;
@@ -70,7 +70,7 @@ impl Folder {
             let candidate = selector
                 .rank(&layer, false)
                 .map(|rank| (rank, field.entries.len()));
-            if candidate > field.chosen {
+            if candidate > field.chosen && !is_lock(prefix, &entry) {
                 (field.chosen, field.is_overridden) = (candidate, layer != Layer::Cluster);
             }
             field.entries.push(entry);
@@ -141,6 +141,16 @@ pub(super) fn name(part: &str) -> String {
         .ok()
         .and_then(|mut names| names.pop())
         .unwrap_or_else(|| part.to_owned())
+}
+
+/// Whether a reader of the path with this prefix passes over an entry.
+pub(super) fn is_lock(prefix: &str, entry: &v1::Entry) -> bool {
+    let Some(lease) = LeaseId::new(entry.lease) else {
+        return false;
+    };
+    let name = entry.key.strip_prefix(prefix.as_bytes());
+    let value = entry.value.clone().and_then(|it| Value::try_from(it).ok());
+    layer::is_lock(name.unwrap_or(&entry.key), Some(lease), value.as_ref())
 }
 
 pub(super) fn key_of(entry: &v1::Entry) -> Result<Key, Failure> {

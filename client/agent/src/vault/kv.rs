@@ -259,6 +259,7 @@ impl Call<'_> {
                 Some(Record::Alert | Record::Service | Record::Transit | Record::Escrow)
             )
         });
+        let keys = keys.filter(|entry| !folder::is_lock(&self.prefix, entry));
         let names = keys.filter_map(|entry| {
             let (name, below) = str::from_utf8(&entry.key)
                 .ok()?

@@ -108,6 +108,25 @@ async fn a_leased_field_is_neither_deleted_nor_brought_back() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_keys_of_locks_are_neither_fields_nor_paths() {
+    let (cluster, _) = prepared(1).await;
+    let served = Served::on(&cluster, "n1").await;
+    let (caller, client) = (served.caller("billing"), cluster.client().await.unwrap());
+    let list = "LIST secret/metadata/billing";
+    let paths = caller.ok(list, Json::Null).await;
+    let mut fields = caller.fields("billing/db").await;
+    let _job = client
+        .lock("billing/job", Default::default())
+        .await
+        .unwrap();
+    let _db = client.lock("billing/db", Default::default()).await.unwrap();
+    patch(&caller, json!({ "added": 1 })).await;
+    fields["added"] = 1.into();
+    assert_eq!(caller.fields("billing/db").await, fields);
+    assert_eq!(caller.ok(list, Json::Null).await, paths);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn destroying_needs_its_setting_and_spares_what_other_versions_have() {
     let (cluster, operator) = prepared(1).await;
     operator
