@@ -6,17 +6,19 @@
 use std::{
     collections::BTreeMap,
     io::{self, ErrorKind},
-    net::{SocketAddr, ToSocketAddrs as _},
+    net::SocketAddr,
     sync::{Mutex, PoisonError},
     time::Duration,
 };
 
+use dns_lookup::{AddrInfoHints, LookupErrorKind, SockType};
 use tokio::{
     sync::watch,
     time::{Instant, timeout_at},
 };
 
 /// The addresses of `HOST:PORT`, at least one. While name servers fail or are slow, they are the last known ones.
+/// A name that does not exist any more has none, because its addresses may soon belong to a stranger.
 pub async fn look_up(address: &str) -> io::Result<Vec<SocketAddr>> {
     if let Ok(literal) = address.parse() {
         return Ok(vec![literal]);
@@ -83,7 +85,7 @@ impl Name {
     /// Not in the runtime's pool of threads, for which a program waits at its end.
     fn ask_system(&self, address: String) {
         let name = self.clone();
-        let ask = move || name.record(address.to_socket_addrs().map(Vec::from_iter));
+        let ask = move || name.record(resolve(&address));
         if let Err(error) = std::thread::Builder::new().spawn(ask) {
             self.record(Err(error));
         }
@@ -94,7 +96,12 @@ impl Name {
             known.latest = Some(LookUp::Ended(Instant::now()));
             match answer {
                 Ok(addresses) => known.addresses = interleaved(addresses),
-                Err(error) => known.error = Some(error),
+                Err(error) => {
+                    if error.kind() == NO_SUCH_NAME {
+                        known.addresses.clear();
+                    }
+                    known.error = Some(error);
+                }
             }
         });
     }
@@ -115,6 +122,31 @@ impl Name {
     }
 }
 
+/// Blocks. The standard library does not tell a missing name from a failing name server.
+fn resolve(address: &str) -> io::Result<Vec<SocketAddr>> {
+    let parts = address.rsplit_once(':');
+    let Some((host, Ok(port))) = parts.map(|(host, port)| (host, port.parse::<u16>())) else {
+        let why = "invalid socket address; write HOST:PORT";
+        return Err(io::Error::new(ErrorKind::InvalidInput, why));
+    };
+    let hints = AddrInfoHints {
+        socktype: SockType::Stream.into(),
+        ..AddrInfoHints::default()
+    };
+    let found = dns_lookup::getaddrinfo(Some(host), None, Some(hints)).map_err(|error| {
+        let kind = match error.kind() {
+            LookupErrorKind::NoName | LookupErrorKind::NoData => NO_SUCH_NAME,
+            _ => ErrorKind::Other,
+        };
+        io::Error::new(kind, error.to_string())
+    })?;
+    let mut addresses = Vec::from_iter(found.flatten().map(|it| it.sockaddr));
+    for address in &mut addresses {
+        address.set_port(port);
+    }
+    Ok(addresses)
+}
+
 /// Lets IPv6 and IPv4 alternate, and keeps the system's order otherwise.
 fn interleaved(addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
     let mut counts = [0, 0];
@@ -131,6 +163,8 @@ static NAMES: Mutex<BTreeMap<String, Name>> = Mutex::new(BTreeMap::new());
 
 /// The kind of a failed look-up. No call on a TCP socket fails with it.
 pub(super) const FAILED: ErrorKind = ErrorKind::NotFound;
+/// The kind with which [`resolve`] passes on that a name has no address.
+pub(super) const NO_SUCH_NAME: ErrorKind = ErrorKind::NotFound;
 /// Enough for a silent name server and four search domains.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 /// The limit if earlier addresses are known.

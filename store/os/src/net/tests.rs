@@ -7,7 +7,7 @@ use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _}
 use tokio::time::Instant;
 
 use super::{
-    name::{FRESH, Name, REFRESH_TIMEOUT, TIMEOUT},
+    name::{FRESH, NO_SUCH_NAME, Name, REFRESH_TIMEOUT, TIMEOUT},
     *,
 };
 
@@ -26,7 +26,7 @@ struct NameServer {
     last_address: Option<SocketAddr>,
 }
 
-/// The name server is quick, slow or failing, each answer is a new address, and callers give up at any time.
+/// The name server is quick, slow or failing, each answer is a new address or "no such name", and callers give up at any time.
 #[tokio::test(start_paused = true)]
 async fn a_look_up_outlives_its_caller_and_its_addresses_outlive_the_name_server() {
     for seed in 0..200 {
@@ -36,6 +36,7 @@ async fn a_look_up_outlives_its_caller_and_its_addresses_outlive_the_name_server
             sleep(millis(random, &[0, 100, 1_100, 9_000])).await;
             let delay = millis(random, &[1, 1, 5_003, 40_007]);
             let answer = random.random_bool(0.5).then_some(numbered(step));
+            let failure = *[ErrorKind::Other, NO_SUCH_NAME].choose(random).unwrap();
             let (before, began) = (*server.lock().unwrap(), Instant::now());
             let mut has_asked = false;
             let ask = || {
@@ -46,8 +47,9 @@ async fn a_look_up_outlives_its_caller_and_its_addresses_outlive_the_name_server
                     sleep(delay).await;
                     let mut server = server.lock().unwrap();
                     (server.is_asked, server.answered_at) = (false, Some(Instant::now()));
-                    server.last_address = answer.or(server.last_address);
-                    name.record(answer.map(|it| vec![it]).ok_or(ErrorKind::Other.into()));
+                    let kept = server.last_address.filter(|_| failure != NO_SUCH_NAME);
+                    server.last_address = answer.or(kept);
+                    name.record(answer.map(|it| vec![it]).ok_or(failure.into()));
                 });
             };
             let patience = millis(random, &[50, 2_500, 60_000]);
