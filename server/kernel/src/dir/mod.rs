@@ -339,6 +339,7 @@ fn inspect(path: &Path) -> Result<Found, DirError> {
         .filter_map(Result::ok)
         .map(|entry| entry.file_name().to_string_lossy().into_owned())
         .filter(|name| !["lost+found", LOCK, "unfinished.toml.new"].contains(&name.as_str()))
+        .filter(|name| !OPERATOR_FILES.contains(&name.as_str()))
         .take(4)
         .collect();
     names.sort_unstable();
@@ -372,6 +373,13 @@ fn data_mark(configuration: &NodeConfiguration) -> String {
 #[doc(hidden)]
 pub const CONFIGURATION: &str = "node.toml";
 const LOCK: &str = "lock";
+/// Only the operator writes them, also before the folder has a node.
+const OPERATOR_FILES: [&str; 4] = [
+    "alert-commands.toml",
+    "audit.toml",
+    "backup-commands.toml",
+    "certificate-issuers.toml",
+];
 #[doc(hidden)]
 pub const TLS: &str = "tls";
 pub(crate) const CA_CERTIFICATE: &str = "ca.crt";
