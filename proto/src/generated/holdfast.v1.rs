@@ -4053,6 +4053,9 @@ pub struct NodeReport {
     /// voters outside its list of addresses that somebody may have to remove
     #[prost(uint64, repeated, tag = "37")]
     pub unlisted: ::prost::alloc::vec::Vec<u64>,
+    /// listed addresses of voters that run with another cluster secret
+    #[prost(string, repeated, tag = "38")]
+    pub other_secret: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A client whose certificate was refused in the last minutes.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -89,6 +89,7 @@ pub const IDS: &[&str] = &[
     "replicas-split",
     "member-unlisted",
     "argument-ignored",
+    "secret-differs",
     "ca-key-missing",
     "operator-key-exposed",
     "recovery-kit-on-node",

@@ -30,6 +30,8 @@ pub(crate) struct ListStatus {
     pub(crate) missing: Vec<String>,
     /// Those of them that serve another cluster with the same secret.
     pub(crate) foreign: Vec<String>,
+    /// The addresses of the voters that run with another secret.
+    pub(crate) other_secret: Vec<String>,
     /// The ids of the voters outside the list that somebody may have to remove.
     pub(crate) unlisted: Vec<u64>,
 }

@@ -13,11 +13,10 @@ pub(super) fn findings(status: &v1::StatusResponse) -> Vec<Finding> {
     let reports = || status.members.iter().filter_map(|row| row.report.as_ref());
     let mut findings = Vec::new();
     for (member, row) in rows(status) {
-        findings.extend(
-            row.report
-                .as_ref()
-                .and_then(|report| ignored(&member.name, report)),
-        );
+        if let Some(report) = &row.report {
+            findings.extend(ignored(&member.name, report));
+            findings.extend(other_secret(&member.name, report));
+        }
         if reports().any(|report| report.unlisted.contains(&member.id)) {
             findings.push(unlisted(member));
         }
@@ -35,6 +34,16 @@ fn ignored(name: &str, report: &v1::NodeReport) -> Option<Finding> {
     let solution = on(name, "correct the arguments of its start");
     let finding = Finding::new("argument-ignored", Warning, name, description, solution);
     (!report.ignored_arguments.is_empty()).then_some(finding)
+}
+
+fn other_secret(name: &str, report: &v1::NodeReport) -> Option<Finding> {
+    let description = format!(
+        "{name} has another cluster secret than the replicas at {}, so a new or moved replica may not find its cluster",
+        report.other_secret.join(", ")
+    );
+    let solution = "start all replicas with the same cluster secret";
+    let finding = Finding::new("secret-differs", Warning, name, description, solution);
+    (!report.other_secret.is_empty()).then_some(finding)
 }
 
 fn unlisted(v1::Member { name, address, .. }: &v1::Member) -> Finding {

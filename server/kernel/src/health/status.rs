@@ -297,7 +297,7 @@ fn own_report(context: &NodeContext) -> v1::NodeReport {
             member: member.0,
             time_ms: time.as_millis() as u64,
         });
-    let unlisted = context.list_status.borrow().unlisted.clone();
+    let list_status = context.list_status.borrow().clone();
     let risks = context.audit.risks.lock().clone();
     v1::NodeReport {
         audit_space_problem: risks.space,
@@ -328,8 +328,9 @@ fn own_report(context: &NodeContext) -> v1::NodeReport {
             let now_ms = replica.now_ms();
             context.read(|state| context.observed.refused.own(state, now_ms))
         },
-        list_problem: context.list_status.borrow().problem().unwrap_or_default(),
-        unlisted,
+        list_problem: list_status.problem().unwrap_or_default(),
+        unlisted: list_status.unlisted,
+        other_secret: list_status.other_secret,
         ignored_arguments: context.read(|state| context.program.ignored_arguments(state)),
         exposes_context: dir.exposes_context(),
         reads: context.observed.traffic.reads(),

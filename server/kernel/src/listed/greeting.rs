@@ -154,20 +154,26 @@ pub async fn ask_others(list: &ReplicaList) -> Answers {
 
 /// Finds out what is at an address.
 pub async fn ask(list: &ReplicaList, address: &str) -> Answer {
+    match greet(list, address).await {
+        Ok(Some(answer)) => answer,
+        Ok(None) => read_certificate(list, address).await,
+        Err(error) => Answer::Silent(error.to_string()),
+    }
+}
+
+/// Asks for a greeting, and guesses nothing. `None`: the process at this address knows no greeting.
+pub(crate) async fn greet(list: &ReplicaList, address: &str) -> io::Result<Option<Answer>> {
     let challenge = rand::random();
     let asking = net::connect(address, 0, TIMEOUT, |stream| exchange(stream, &challenge));
-    let response = match net::timeout_after_look_up(address, TIMEOUT, asking).await {
-        Ok(Ok(response)) => response,
-        Ok(Err(error)) | Err(error) => return Answer::Silent(error.to_string()),
-    };
+    let response = net::timeout_after_look_up(address, TIMEOUT, asking).await??;
     let Some(sealed) = response.strip_prefix(RESPONSE) else {
-        return read_certificate(list, address).await;
+        return Ok(None);
     };
-    list.spellings
-        .iter()
+    let mut secrets = list.spellings.iter();
+    let greeting = secrets
         .find_map(|secret| transit::open(&key(secret), bound_to(&challenge), sealed))
-        .and_then(|greeting| serde_json::from_slice(greeting.expose()).ok())
-        .map_or(Answer::Stranger, Answer::Replica)
+        .and_then(|greeting| serde_json::from_slice(greeting.expose()).ok());
+    Ok(Some(greeting.map_or(Answer::Stranger, Answer::Replica)))
 }
 
 async fn exchange(mut stream: TcpStream, challenge: &Challenge) -> io::Result<Vec<u8>> {

@@ -6,6 +6,7 @@
 //! A replica that finds a member there tells its dialer, so all members can move at once.
 
 mod replacement;
+mod secrets;
 
 use std::{
     collections::BTreeSet,
@@ -21,6 +22,7 @@ use holdfast_proto::{
 use holdfast_raft::PeerNode;
 use tokio::time::{sleep, timeout};
 
+use self::secrets::SecretCheck;
 use super::membership;
 use crate::{
     context::{NodeContext, instance::Instance, listed::ListStatus},
@@ -58,13 +60,21 @@ async fn remember_site(context: &NodeContext, list: &ReplicaList) {
 
 async fn watch(context: &NodeContext, list: &ReplicaList) {
     let mut greeted = BTreeSet::new();
+    let mut secrets = SecretCheck::default();
     let mut quorum = context.quorum.subscribe();
     let mut complete_ticks = super::ticks(COMPLETE_INTERVAL);
     loop {
         let has_quorum = *quorum.borrow_and_update();
         let members = context.replica.membership_index();
         let before = context.list_status.borrow().clone();
-        let now = look(context, list, before.awaits_majority, &mut greeted).await;
+        let now = look(
+            context,
+            list,
+            before.awaits_majority,
+            &mut greeted,
+            &mut secrets,
+        )
+        .await;
         if now.awaits_majority != before.awaits_majority
             && let Err(error) = context.dir.set_awaits_majority(now.awaits_majority)
         {
@@ -104,6 +114,7 @@ async fn look(
     list: &ReplicaList,
     has_awaited: bool,
     greeted: &mut BTreeSet<NodeId>,
+    secrets: &mut SecretCheck,
 ) -> ListStatus {
     let replica = context.replica.status();
     let mut voters = replica.nodes;
@@ -130,6 +141,7 @@ async fn look(
         awaits_majority,
         missing,
         foreign,
+        other_secret: secrets.run(list, &answering).await,
         unlisted: replacement::advance(context, list, &voters, &answering, greeted).await,
     }
 }
