@@ -44,6 +44,7 @@ use holdfast_kernel::{
     identity::JoinToken,
     listed::{Founding, ReplicaList, default_name},
 };
+use holdfast_os::net::look_up;
 use holdfast_proto::NodeName;
 use holdfast_seal::{Protector, RecoveryKey, SecretBytes};
 use zeroize::Zeroizing;
@@ -232,6 +233,26 @@ impl Embedded {
 
     fn listen_address(&self) -> String {
         crate::listen::chosen(self.listen.as_deref(), self.advertise.as_deref())
+    }
+
+    /// The same replica, which also listens on IPv6 if its advertised name needs that. Only for a new folder.
+    async fn for_new_folder(&self) -> Self {
+        let mut replica = self.clone();
+        if let (None, Some(name)) = (&self.listen, &self.advertise)
+            && look_up(name).await.is_ok_and(crate::listen::needs_ipv6)
+        {
+            replica.listen = Some(crate::listen::with_ipv6(&self.listen_address()));
+        }
+        replica
+    }
+
+    /// Where a folder with this stored address listens from now on. It keeps IPv6 unless `listen` says otherwise.
+    fn listen_address_after(&self, stored: &str) -> String {
+        if self.listen.is_none() && stored.starts_with("[::]:") {
+            crate::listen::with_ipv6(&self.listen_address())
+        } else {
+            self.listen_address()
+        }
     }
 
     fn own_address(&self) -> &str {

@@ -2,12 +2,12 @@
 
 use std::{
     io,
-    net::{IpAddr, Ipv4Addr},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
 };
 
 use holdfast_kernel::identity::authority::host_of;
 use holdfast_os::net;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket};
 
 /// The address to listen on, from the two that the user may have given.
 pub(crate) fn chosen(listen: Option<&str>, advertise: Option<&str>) -> String {
@@ -19,14 +19,60 @@ pub(crate) fn chosen(listen: Option<&str>, advertise: Option<&str>) -> String {
     }
 }
 
+/// What a new folder stores: [`chosen`], and also IPv6 if other machines may come that way. Blocks for the look-up.
+#[cfg(feature = "programs")]
+pub(crate) fn for_new_folder(listen: Option<&str>, advertise: Option<&str>) -> String {
+    use std::net::ToSocketAddrs as _;
+
+    let name = advertise.filter(|_| listen.is_none());
+    let found = name.and_then(|name| name.to_socket_addrs().ok());
+    let chosen = chosen(listen, advertise);
+    if found.is_some_and(needs_ipv6) {
+        with_ipv6(&chosen)
+    } else {
+        chosen
+    }
+}
+
+/// Whether a name has an IPv6 address that other machines can use, and this machine has IPv6.
+pub(crate) fn needs_ipv6(addresses: impl IntoIterator<Item = SocketAddr>) -> bool {
+    let is_reachable = |address: SocketAddr| match address.ip() {
+        IpAddr::V6(ip) => !ip.is_loopback() && !ip.is_unicast_link_local(),
+        IpAddr::V4(_) => false,
+    };
+    addresses.into_iter().any(is_reachable) && TcpSocket::new_v6().is_ok()
+}
+
+/// Turns all interfaces of IPv4 into those of both versions. Any other address stays.
+pub(crate) fn with_ipv6(address: &str) -> String {
+    match address.strip_prefix("0.0.0.0:") {
+        Some(port) => format!("[::]:{port}"),
+        None => address.to_owned(),
+    }
+}
+
 /// Listens on `address`. The machine's own name means all interfaces if it resolves to loopback here, as it does on Debian.
 pub(crate) async fn bind(address: &str) -> io::Result<TcpListener> {
     let resolved = net::look_up(address).await?;
     if resolved.iter().any(|it| is_own_alias(address, it.ip())) {
         TcpListener::bind(everywhere(address)).await
+    } else if let [only] = resolved[..]
+        && only.ip() == Ipv6Addr::UNSPECIFIED
+    {
+        bind_both_versions(only)
     } else {
         TcpListener::bind(resolved.as_slice()).await
     }
+}
+
+/// By default, Windows and some other systems would accept only IPv6.
+fn bind_both_versions(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = TcpSocket::new_v6()?;
+    rustix::net::sockopt::set_ipv6_v6only(&socket, false)?;
+    // On Windows, this option would let another process take the port.
+    socket.set_reuseaddr(cfg!(not(windows)))?;
+    socket.bind(address)?;
+    socket.listen(BACKLOG)
 }
 
 /// Whether `address` names this machine as others know it, and `ip` is where no other reaches it.
@@ -66,6 +112,7 @@ pub(crate) fn everywhere(address: &str) -> String {
 }
 
 pub(crate) const DEFAULT: &str = "127.0.0.1:7101";
+const BACKLOG: u32 = 1024;
 const OWN_ON_DEBIAN: Ipv4Addr = Ipv4Addr::new(127, 0, 1, 1);
 
 #[cfg(test)]

@@ -223,7 +223,7 @@ struct Addresses {
 impl Addresses {
     /// The address to listen on, if `--listen` has this value.
     fn listen(&self, given: Option<&str>) -> String {
-        crate::listen::chosen(given, self.advertise.as_deref())
+        crate::listen::for_new_folder(given, self.advertise.as_deref())
     }
 }
 
@@ -328,7 +328,8 @@ fn describe(error: &dyn Error) -> String {
     let style = anstyle::Style::new()
         .bold()
         .fg_color(Some(anstyle::AnsiColor::Red.into()));
-    format!("{style}error:{style:#} {}", holdfast_os::chain(error))
+    let message = holdfast_model::advice::without_calls(&holdfast_os::chain(error));
+    format!("{style}error:{style:#} {message}")
 }
 
 fn absolute(path: &Path) -> PathBuf {

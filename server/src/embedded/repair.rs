@@ -41,7 +41,10 @@ impl Embedded {
         let list = list.ok_or(EmbeddedError::NoList)?;
         match self.open()? {
             Some(dir) => dir.check_not_fenced()?,
-            None => drop(newcomer::arrive(self, &list, Stage::Replacing).await?),
+            None => {
+                let replica = self.for_new_folder().await;
+                newcomer::arrive(&replica, &list, Stage::Replacing).await?;
+            }
         }
         Ok(())
     }
@@ -61,16 +64,18 @@ impl Embedded {
             let list = self
                 .list()
                 .map_err(|error| RecoverError::List(Box::new(error)))?;
-            if let Some(list) = &list
-                && self.note_if_copy(&dir, list).await?
-            {
-                return Recovery::examine(dir).await;
-            }
+            let is_copy = match &list {
+                Some(list) => self.note_if_copy(&dir, list).await?,
+                None => false,
+            };
             let generation = own_generation(&dir)?;
             if dir.update_starts(|starts| starts.recover.call(*PROCESS, generation))? {
                 let repeated = Recovery::repeated(&dir)?;
                 tracing::warn!("{repeated}");
                 return Ok(repeated);
+            }
+            if is_copy {
+                return Recovery::examine(dir).await;
             }
             let moved = match &list {
                 Some(list) => find_members(&dir, list).await,
@@ -93,7 +98,7 @@ impl Embedded {
     ) -> Result<bool, DirError> {
         let is_copy = list.founding == Founding::Unanimous && list.is_copy(dir).await?;
         let place = Place {
-            listen: self.listen_address(),
+            listen: self.listen_address_after(&dir.configuration().listen),
             advertise: list.own.clone(),
         };
         dir.update_starts(|starts| starts.copy = is_copy.then_some(place))?;
@@ -134,7 +139,7 @@ impl Embedded {
                 from: backup,
                 dir: self.dir.clone(),
                 name: self.node_name()?,
-                listen: self.listen_address(),
+                listen: self.for_new_folder().await.listen_address(),
                 advertise: self.advertise.clone(),
                 http: None,
                 etcd: self.etcd.clone(),

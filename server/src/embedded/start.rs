@@ -28,7 +28,7 @@ impl Embedded {
             self.recovery_key()?;
             let mut dir = match self.open()? {
                 Some(dir) => dir,
-                None => create(self, list.as_ref()).await?,
+                None => create(&self.for_new_folder().await, list.as_ref()).await?,
             };
             // Also if the start fails, or a fenced folder could never be recovered again.
             repair::note_start(&dir)?;
@@ -148,7 +148,8 @@ async fn refuse_second_cluster(list: &ReplicaList, dir: &NodeDir) -> Result<(), 
 fn follow_address(replica: &Embedded, dir: &mut NodeDir) -> Result<(), EmbeddedError> {
     let stored = dir.configuration().clone();
     let address = replica.own_address().to_owned();
-    if stored.advertise == address && stored.listen == replica.listen_address() {
+    let listen = replica.listen_address_after(&stored.listen);
+    if stored.advertise == address && stored.listen == listen {
         return Ok(());
     }
     let mut others = dir.last_members();
@@ -159,7 +160,7 @@ fn follow_address(replica: &Embedded, dir: &mut NodeDir) -> Result<(), EmbeddedE
     }
     tracing::warn!("this replica moves from {} to {address}", stored.advertise);
     let moved = BTreeMap::from([(stored.name, address)]);
-    Ok(dir.move_to(&moved, Some(&replica.listen_address()))?)
+    Ok(dir.move_to(&moved, Some(&listen))?)
 }
 
 async fn sees_other_cluster(list: &ReplicaList, dir: &NodeDir) -> bool {

@@ -28,6 +28,18 @@ async fn each_unusable_address_has_its_own_advice() {
 }
 
 #[tokio::test]
+#[ignore = "ci: needs root, iproute2 and Python"]
+async fn a_new_node_listens_on_ipv6_if_its_name_has_such_an_address() {
+    run("only_ipv6").await;
+}
+
+#[tokio::test]
+#[ignore = "ci: needs root, iproute2 and Python"]
+async fn a_name_that_was_deleted_loses_its_addresses() {
+    run("deleted_name").await;
+}
+
+#[tokio::test]
 #[ignore = "nightly: needs root, iproute2 and Python"]
 async fn names_may_appear_late_change_fail_and_have_several_addresses() {
     run("changing_names").await;

@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _, UdpSo
 use holdfast_kernel::identity::JoinToken;
 use holdfast_proto::NodeName;
 
-use crate::listen::{chosen, everywhere, is_private};
+use crate::listen::{everywhere, for_new_folder, is_private};
 
 /// The host name without its domain.
 pub(crate) fn name() -> Result<NodeName, String> {
@@ -23,7 +23,7 @@ pub(crate) fn addresses(
     token: Option<&JoinToken>,
 ) -> Result<(String, String), String> {
     let (listen, advertise) = match (listen, advertise) {
-        (_, Some(advertise)) => (chosen(listen, Some(advertise)), advertise),
+        (_, Some(advertise)) => (for_new_folder(listen, Some(advertise)), advertise),
         (Some(listen), None) if is_alias_of_loopback(listen) => (everywhere(listen), listen),
         (Some(listen), None) => (listen.to_owned(), listen),
         (None, None) => {

@@ -20,6 +20,15 @@ pub fn without_tools(message: &str) -> String {
     kept
 }
 
+/// Rewrites a message for the operator of `kvd`, who cannot call the library. Advice for embedding programs is a clause of its
+/// own that begins with "a program".
+pub fn without_calls(message: &str) -> String {
+    let clauses = clauses(message);
+    clauses
+        .filter(|it| !it.starts_with("; a program "))
+        .collect()
+}
+
 /// Replaces each command by [`COMMAND`], so that its arguments cannot end a clause.
 fn mask_commands(message: &str) -> String {
     let mut masked = String::new();

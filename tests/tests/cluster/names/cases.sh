@@ -95,6 +95,36 @@ changing_names() {
     eventually reaches_n2
 }
 
+# Runs node N of a list of two, without `--listen`.
+start_listed() {
+    printf '%032d' 7 >secret
+    "$KVD" run --dir "n$1" --members "n1.test:7101,n2.test:7102" --advertise "n$1.test:710$1" --cluster-secret-file secret \
+        2>>"n$1.log" & pids[$1]=$!
+}
+
+only_ipv6() {
+    printf '2001:db8::%s n%s.test\n' 1 1 2 2 >hosts
+    mount --bind hosts /etc/hosts
+    for n in 1 2; do ip address add "2001:db8::$n/64" dev lo nodad; done
+    echo 1 >/proc/sys/net/ipv6/bindv6only
+    "$KVD" init --dir alone --advertise n1.test:7109
+    grep -F 'listen = "[::]:7109"' alone/node.toml
+    start_listed 1
+    start_listed 2
+    eventually has_voters 2
+    stop 2
+    start_listed 2
+    eventually through n1.test put key value
+}
+
+deleted_name() {
+    name n2 127.0.0.12
+    start_listed 1
+    eventually grep -q 'n2.test:7102 does not answer.*refused' n1.log
+    rm zone/n2.test
+    eventually grep -q 'n2.test:7102 could not be looked up' n1.log
+}
+
 reaches_n2() {
     through 127.0.0.11 status -o json >status || true
     python3 -c 'import json; assert any(it["name"] == "n2" and it["reachable"] for it in json.load(open("status"))["members"])'
