@@ -45,7 +45,8 @@ pub enum EmbeddedError {
     /// The new address of this replica is that of another member.
     #[error(
         "this folder is that of the replica at {stored}, and {address} belongs to another member; nothing was changed; give each \
-         replica its own folder and address"
+         replica its own folder and address. If the machines have taken each other's addresses, move in two steps: start all \
+         replicas with unused addresses, such as another port, and then with the new ones"
     )]
     AddressTaken {
         /// The new address.
@@ -57,7 +58,8 @@ pub enum EmbeddedError {
     #[error(
         "{} is a copy from another cluster, because its secret and all addresses of its list have changed; no other node was \
          contacted. If it is the original, first start it with the new secret and its earlier addresses. To make a copy a cluster \
-         of its own, call `Embedded::recover` or run `kvd recover` on it, and start the other replicas with empty folders",
+         of its own, run `kvd recover` on it, and start the other replicas with empty folders; a program calls `Embedded::recover` \
+         instead, which acts unless the previous start has called it too",
         .0.display()
     )]
     Copy(PathBuf),
@@ -137,7 +139,8 @@ pub enum BootstrapError {
     /// A listed address belongs to a cluster that the secret does not identify.
     #[error(
         "{peer} serves a cluster that does not match the bootstrap secret; use the same secret everywhere. If the cluster CA was \
-         replaced, pass a token of `client.cluster().create_token` or `kvctl member token` to `Embedded::join` or `kvd join`"
+         replaced, pass a token of `kvctl member token` to `kvd join`; a program passes one of `client.cluster().create_token` to \
+         `Embedded::join`"
     )]
     OtherSecretOrCa {
         /// Its address.

@@ -69,7 +69,7 @@ async fn nodes_with_the_same_settings_wait_for_each_other_and_form_a_cluster() {
     assert!(alone.wait(TIMEOUT).unwrap().success());
     assert!(!site.folder.join("n0/node.toml").exists());
 
-    let _nodes = [2, 0, 1].map(|node| site.start(node));
+    let [mut last, _others @ ..] = [2, 0, 1].map(|node| site.start(node));
     for node in 0..3 {
         site.until_answers(node, "/readyz", 200).await;
     }
@@ -77,6 +77,15 @@ async fn nodes_with_the_same_settings_wait_for_each_other_and_form_a_cluster() {
     program::kvctl(&context, &["secret", "generate", "shop/key"])
         .await
         .success();
+
+    // The advice for a lost folder is one that an operator can follow.
+    last.kill();
+    fs::remove_dir_all(site.folder.join("n2")).unwrap();
+    let mut command = site.command(2);
+    command.args(["--advertise", &site.addresses[2]]);
+    let output = program::run_for(&mut command.into(), TIMEOUT).await;
+    assert!(!output.stderr.contains("Embedded::"), "{}", output.stderr);
+    output.fails(1, &["kvctl member remove"]);
 }
 
 #[tokio::test]

@@ -20,6 +20,7 @@ mod product;
 mod releases;
 mod restore;
 mod rewrap;
+mod second_day;
 mod secrets;
 mod site;
 mod tls;

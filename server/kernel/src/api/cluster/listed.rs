@@ -50,8 +50,8 @@ pub(super) async fn prepare_join(
     let state = context.replica.store().view();
     if has_replaced_ca(&state) {
         return Err(Reason::NotPossible.status(
-            "the cluster CA was replaced, so the shared secret admits no replica; pass a token of `client.cluster().create_token` or \
-             `kvctl member token` to `Embedded::join` or `kvd join`",
+            "the cluster CA was replaced, so the shared secret admits no replica; pass a token of `kvctl member token` to \
+             `kvd join`; a program passes one of `client.cluster().create_token` to `Embedded::join`",
         ));
     }
     if context.is_removed(key.der()) {
@@ -99,6 +99,7 @@ async fn is_given_up(context: &NodeContext, list: &ReplicaList, member: &Member)
     let should_vote = !member.removed && member.role.votes();
     match greeting::ask(list, &member.address).await.stage() {
         Some(Stage::Replacing) => true,
+        Some(Stage::Joining) if member.removed => true,
         // Its earlier join was never completed, so nothing is lost.
         Some(Stage::Joining) => {
             should_vote && !context.replica.status().voters.contains(&member.id)
@@ -129,23 +130,24 @@ pub(crate) async fn remove_lost(
 
 fn refusal(list: &ReplicaList, member: &Member) -> Status {
     let Member { name, address, .. } = member;
+    if member.removed {
+        return Reason::NotPossible.status(format!(
+            "{address} was the member {name}, which was removed. To admit it again, repeat `kvctl member remove {name}`, and start \
+             the replica within a day; a program calls `client.cluster().remove` for that"
+        ));
+    }
     let call = match list.founding {
         Founding::Unanimous => "`Embedded::replace` before a start with `Embedded::cluster`",
         Founding::Alone => "`client.cluster().remove` on another replica",
     };
-    if member.removed {
-        return Reason::NotPossible.status(format!(
-            "{address} was the member {name}, which was removed. To admit it again, call {call}, or repeat `kvctl member remove \
-             {name}` and start the program within a day"
-        ));
-    }
     Reason::NameTaken.status(format!(
         "{address} is already the member {name}, so this replica has lost its folder, or its disk is not mounted. If the folder \
-         is lost, call {call}, or run `kvctl member remove {name}` and start the program again"
+         is lost, run `kvctl member remove {name}`, and start the replica again; a program calls {call} instead"
     ))
 }
 
-/// Precedes the ordinary removal of a member. If its address is listed, a replica with a new folder can then take its place.
+/// Precedes the ordinary removal of a member. If its address is listed, a replica with a new folder can then take its place,
+/// also one of `bootstrap` or of an earlier release, which does not answer at its address until it has joined.
 pub(super) async fn allow_return(
     context: &NodeContext,
     id: NodeId,

@@ -33,7 +33,7 @@ pub enum RecoverError {
     /// Enough voters are left.
     #[error(
         "the cluster still has a quorum with {answering}, and needs no recovery; nothing was changed; start its \
-         nodes, and remove lost ones with `kvctl member remove` or `Embedded::replace`; if they have only just failed, repeat this"
+         nodes, and remove lost ones with `kvctl member remove`; a program uses `Embedded::replace` for that; if they have only just failed, repeat this"
     )]
     QuorumAnswers {
         /// The names of the members that answer.
