@@ -2,9 +2,9 @@
 
 x-node: &node
   image: holdfast
-  # The node creates its folder in the volume, and so owns it whichever user it runs as.
-  command: [kvd, run, --dir, /var/lib/holdfast/node, --http, "0.0.0.0:7201"]
+  command: [kvd, run, --http, "0.0.0.0:7201"]
   environment:
+    # The node creates its folder in the volume, and so owns it whichever user it runs as.
     HOLDFAST_NODE_DIR: /var/lib/holdfast/node
     HOLDFAST_MEMBERS: n1:7101,n2:7101,n3:7101
     HOLDFAST_CLUSTER_SECRET_FILE: /run/secrets/cluster

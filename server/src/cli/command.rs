@@ -129,7 +129,7 @@ enum Command {
 #[derive(Debug, Args)]
 struct RunArguments {
     /// Folder of the node, created by `kvd init`, `kvd join` or `kvd restore`; with --members also a new one
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "DIR", env = service_dir::variable())]
     dir: PathBuf,
     #[command(flatten)]
     list: ListArguments,
@@ -195,6 +195,7 @@ struct NewDir {
     #[arg(
         long = "dir",
         value_name = "DIR",
+        env = service_dir::variable(),
         default_value = service_dir::existing(),
         required = service_dir::existing().is_none(),
         hide_default_value = true

@@ -11,7 +11,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use holdfast_kernel::dir::{CONFIGURATION, DATA, DirError, TLS, files::failed};
+use holdfast_kernel::dir::{CONFIGURATION, DATA, DirError, TLS, files::failed, refuse_nested};
 use holdfast_os::guarded_fs;
 use nix::unistd::{self, Gid, Uid, User};
 
@@ -27,6 +27,12 @@ pub(crate) struct AsOwner {
 }
 
 impl AsOwner {
+    /// Like [`Self::of_new`], for the folder of a node.
+    pub(crate) fn of_new_node(dir: &Path) -> Result<Self, DirError> {
+        refuse_nested(dir)?;
+        Self::of_new(dir)
+    }
+
     /// Like [`Self::of`], for a folder that may not exist yet.
     pub(crate) fn of_new(dir: &Path) -> Result<Self, DirError> {
         if guarded_fs::is_shared(dir) {

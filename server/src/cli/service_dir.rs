@@ -4,6 +4,12 @@ use std::{io, os::fd::OwnedFd, path::Path};
 
 use rustix::fs::{self, AtFlags, Dir, FileType, Gid, Mode, OFlags, Uid};
 
+/// The variable that stands for `--dir`. As for `kvctl`, an empty one counts as unset.
+pub(crate) fn variable() -> Option<&'static str> {
+    let is_empty = std::env::var_os(VARIABLE).is_some_and(|dir| dir.is_empty());
+    (!is_empty).then_some(VARIABLE)
+}
+
 /// The default of `--dir`: the folder, if this machine has it.
 pub(crate) fn existing() -> Option<&'static str> {
     Path::new(PATH).is_dir().then_some(PATH)
@@ -66,3 +72,4 @@ fn change_owner(folder: &OwnedFd, user: Uid, group: Gid) -> io::Result<()> {
 
 pub(crate) const PATH: &str = "/var/lib/holdfast";
 const UNIT: &str = "systemd/system/holdfast.service";
+const VARIABLE: &str = "HOLDFAST_NODE_DIR";

@@ -28,19 +28,19 @@ impl Site {
         }
     }
 
-    fn command(&self, node: usize) -> Command {
+    fn kvd(&self) -> Command {
         let mut command = Command::new(binaries::kvd());
         command.current_dir(self.folder.path());
         command.env("HOLDFAST_MEMBERS", self.addresses.join(", "));
         command.env("HOLDFAST_CLUSTER_SECRET_FILE", "cluster");
         command.env("HOLDFAST_RECOVERY_SECRET_FILE", "recovery");
-        command.args([
-            "run",
-            "--dir",
-            &format!("n{node}"),
-            "--http",
-            &self.http[node],
-        ]);
+        command
+    }
+
+    fn command(&self, node: usize) -> Command {
+        let mut command = self.kvd();
+        command.env("HOLDFAST_NODE_DIR", format!("n{node}"));
+        command.args(["run", "--http", &self.http[node]]);
         command
     }
 
@@ -134,6 +134,54 @@ async fn unusable_settings_are_refused_before_anything_is_written() {
         output.fails(1, &[words]);
         assert!(!site.folder.join("n0/node.toml").exists());
     }
+}
+
+#[tokio::test]
+async fn no_folder_is_created_inside_that_of_another_node() {
+    let site = Site::new();
+    let outer = site.folder.join("outer");
+    program::kvd(&["init", "--dir", outer.to_str().unwrap()])
+        .await
+        .success();
+    std::os::unix::fs::symlink(outer.join("tls"), site.folder.join("n0")).unwrap();
+    let run = ["run", "--advertise", &site.addresses[0]];
+    for arguments in [&run[..], &["init"]] {
+        for inner in ["outer/node", "outer/deep/node", "n0/node"] {
+            let mut command = site.kvd();
+            command.args(arguments).args(["--dir", inner]);
+            let output = program::run(&mut command.into()).await;
+            output.fails(1, &["is inside", "outer"]);
+            assert!(!site.folder.join(inner).exists());
+        }
+    }
+
+    let embedded = holdfast_server::Embedded::new(outer.join("node"))
+        .listen(&site.addresses[0])
+        .cluster(SECRET, &site.addresses);
+    let started = tokio::time::timeout(TIMEOUT, embedded.start()).await;
+    let error = started.unwrap().map(drop).unwrap_err();
+    assert!(format!("{error:?}").contains("Nested"), "{error:?}");
+}
+
+#[tokio::test]
+async fn a_variable_names_the_folder_unless_the_option_does() {
+    let site = Site::new();
+    let kvd = async |variable: &str, line: &str| {
+        let mut command = site.kvd();
+        command.env("HOLDFAST_NODE_DIR", variable);
+        command.args(line.split(' '));
+        program::run(&mut command.into()).await
+    };
+    kvd("named", "init --dir given").await.success();
+    assert!(!site.folder.join("named").exists());
+    kvd("named", "init").await.success();
+    kvd("named", "operator renew").await.success();
+    kvd("named", "set-address n1=127.0.0.1:1").await.success();
+    let settings = |dir: &str| fs::read_to_string(site.folder.join(dir).join("node.toml")).unwrap();
+    assert!(settings("named").contains("\"127.0.0.1:1\""));
+    assert!(!settings("given").contains("\"127.0.0.1:1\""));
+    kvd("", "run").await.fails(2, &["--dir"]);
+    kvd("", "operator renew --dir given").await.success();
 }
 
 const SECRET: &str = "5f0c1e7a9b3d48e6a2c4f6081b3d5f79";

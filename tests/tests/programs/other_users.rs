@@ -33,7 +33,7 @@ impl Setup {
         this.run("chmod 755 .").await.success();
         this.run("install -d -m 755 root").await.success();
         fs::write(this.at("root/file"), "root's").unwrap();
-        this.run(&format!("install -d -m 700 -o {USER} node other"))
+        this.run(&format!("install -d -m 700 -o {USER} node other home"))
             .await
             .success();
         this.run(&format!("kvd init --dir node --listen {}", this.address))
@@ -209,14 +209,14 @@ async fn kvd_works_with_the_rights_of_the_folders_owner() {
     assert_eq!(fs::read_dir(setup.at("root")).unwrap().count(), 1);
 
     // A node of root keeps working in and below a folder of another user.
-    setup.run("kvd init --dir other/roots").await.success();
-    assert_eq!(setup.at("other/roots/tls").metadata().unwrap().uid(), 0);
+    setup.run("kvd init --dir home/roots").await.success();
+    assert_eq!(setup.at("home/roots/tls").metadata().unwrap().uid(), 0);
     setup
-        .run(&format!("chown {USER} other/roots"))
+        .run(&format!("chown {USER} home/roots"))
         .await
         .success();
     setup
-        .run("kvd operator renew --dir other/roots")
+        .run("kvd operator renew --dir home/roots")
         .await
         .fails(0, &["act as root"]);
 }

@@ -21,7 +21,7 @@ use super::{
     data_mark, files, foreign, inspect,
     lock::DirLock,
     next_ca::NEXT,
-    node_key, read_configuration,
+    node_key, read_configuration, refuse_nested,
     starts::{BackupId, Starts},
 };
 use crate::identity::{CertificateAuthority, JoinToken, NodeKey, authority::to_pem};
@@ -78,7 +78,7 @@ impl UnfinishedDir {
                     cluster: configuration.cluster_name,
                 });
             }
-            Found::Nothing | Found::Unfinished(_) => {}
+            Found::Nothing | Found::Unfinished(_) => refuse_nested(path)?,
         }
         files::create_private_folder(path)?;
         let lock = DirLock::take(path)?;
@@ -293,4 +293,4 @@ fn write(path: &Path, content: &[u8]) -> Result<(), DirError> {
     files::write_atomically(path, content, files::Mode::Private)
 }
 
-const UNFINISHED: &str = "unfinished.toml";
+pub(super) const UNFINISHED: &str = "unfinished.toml";

@@ -140,6 +140,17 @@ restore the folder of this node"
         #[source]
         source: TlsError,
     },
+    /// It has no node, and lies inside the folder of another node.
+    #[error(
+        "{path} is inside {outer}, which is the folder of a node; no node was created; to start that node, \
+         give its folder, and for a new node give a folder outside it"
+    )]
+    Nested {
+        /// The folder.
+        path: PathBuf,
+        /// The folder of the other node.
+        outer: PathBuf,
+    },
 }
 
 fn if_denied(error: &io::Error) -> &'static str {

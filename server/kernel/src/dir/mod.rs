@@ -23,7 +23,7 @@
 //!
 //! Invariants: (1) A folder that belongs to something else is never written to. (2) Only the node that data belongs to
 //! opens it. (3) A node that lost its log does not start again under its old id: it might vote twice in one term.
-//! (4) A fenced node does not start again.
+//! (4) A fenced node does not start again. (5) No folder is created inside that of another node.
 
 mod certificates;
 mod cloned;
@@ -37,6 +37,7 @@ pub mod files;
 pub mod generation;
 mod lock;
 mod moved;
+mod nested;
 mod next_ca;
 #[doc(hidden)]
 pub mod node_key;
@@ -64,6 +65,9 @@ pub use self::{
     node_key::{KeyUnlock, NodeKeyFileError},
 };
 
+#[doc(hidden)]
+pub use self::nested::refuse_nested;
+
 #[allow(deprecated, reason = "programs may use the former name")]
 pub use self::create::Papers;
 
@@ -88,6 +92,7 @@ impl NodeDir {
     pub fn open_to_recover(path: &Path) -> Result<Self, DirError> {
         match inspect(path)? {
             Found::Nothing => {
+                refuse_nested(path)?;
                 return Err(DirError::Missing {
                     path: path.to_owned(),
                 });

@@ -113,7 +113,7 @@ impl RestoreArguments {
         let mut owner = None;
         let folder = || {
             Ok(owner
-                .insert(AsOwner::of_new(&options.dir)?)
+                .insert(AsOwner::of_new_node(&options.dir)?)
                 .path()
                 .to_owned())
         };

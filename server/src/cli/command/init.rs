@@ -57,7 +57,7 @@ impl InitArguments {
         }
         let name = self.name.clone().map_or_else(|| "n1".parse(), Ok)?;
         let listen = &self.addresses.listen(self.listen.as_deref());
-        let owner = AsOwner::of_new(&self.dir.path)?;
+        let owner = AsOwner::of_new_node(&self.dir.path)?;
         let dir = self.init(&owner, &name, listen, self.addresses.advertise.as_ref())?;
         anstream::println!();
         print_next_steps(&dir, &self.dir.path);
@@ -86,7 +86,7 @@ impl InitArguments {
             return Ok(());
         }
         if plan.is_new {
-            let owner = AsOwner::of_new(chosen.dir)?;
+            let owner = AsOwner::of_new_node(chosen.dir)?;
             self.init(&owner, &node.name, &node.listen, Some(&node.advertise))?;
         }
         let root = Context::from(unit::start(chosen.dir)?.root?);

@@ -49,7 +49,7 @@ impl JoinArguments {
             return self.join_and_start();
         };
         let listen = &self.addresses.listen(self.listen.as_deref());
-        let owner = AsOwner::of_new(&self.dir.path)?;
+        let owner = AsOwner::of_new_node(&self.dir.path)?;
         let dir = self.join(&owner, name, listen, self.addresses.advertise.as_ref())?;
         anstream::println!();
         print_next_steps(&dir, &self.dir.path);
@@ -72,7 +72,7 @@ impl JoinArguments {
         }
         let node = &plan.node;
         if plan.is_new {
-            let owner = AsOwner::of_new(chosen.dir)?;
+            let owner = AsOwner::of_new_node(chosen.dir)?;
             self.join(&owner, &node.name, &node.listen, Some(&node.advertise))?;
         }
         let answer = unit::start(chosen.dir)?;

@@ -7,7 +7,7 @@ use holdfast_kernel::dir::{CONTEXT, NodeDir, node_key};
 
 use super::absolute;
 use crate::{
-    cli::owner::AsOwner,
+    cli::{owner::AsOwner, service_dir},
     setup::operator::{ADMIN, Issuer},
 };
 
@@ -19,7 +19,7 @@ pub(super) enum OperatorArguments {
     #[command(after_help = "Example:\n  kvd operator renew --dir /var/lib/holdfast")]
     Renew {
         /// Folder of a voter
-        #[arg(long, value_name = "DIR")]
+        #[arg(long, value_name = "DIR", env = service_dir::variable())]
         dir: PathBuf,
         /// Name of the operator
         #[arg(long, default_value = ADMIN)]

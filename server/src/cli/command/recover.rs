@@ -18,6 +18,7 @@ use crate::{
     cli::{
         owner::AsOwner,
         run::{forbid_core_dumps, runtime},
+        service_dir,
     },
     features::recovery::recover::{self, Recovery},
 };
@@ -25,7 +26,7 @@ use crate::{
 #[derive(Debug, Args)]
 pub(super) struct RecoverArguments {
     /// Folder of the surviving node, which must be stopped
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "DIR", env = service_dir::variable())]
     dir: PathBuf,
     /// Do not ask for confirmation
     #[arg(long)]

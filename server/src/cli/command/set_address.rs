@@ -7,12 +7,12 @@ use holdfast_kernel::dir::NodeDir;
 use holdfast_proto::NodeName;
 
 use super::{address, reachable};
-use crate::cli::owner::AsOwner;
+use crate::cli::{owner::AsOwner, service_dir};
 
 #[derive(Debug, Args)]
 pub(super) struct SetAddressArguments {
     /// Folder of the node, which must be stopped
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "DIR", env = service_dir::variable())]
     dir: PathBuf,
     /// Address to listen on [default: the node's new address, or all interfaces if that is a host name]
     #[arg(long, value_name = "HOST:PORT", value_parser = address)]

@@ -31,7 +31,7 @@ pub(crate) struct ListOptions {
 /// Founds, joins or opens the node, and runs it until it is told to stop.
 pub(crate) fn run(options: &RunOptions, list: &ListOptions) -> Result<(), Box<dyn Error>> {
     set_up_process(options)?;
-    let mut owner = AsOwner::of_new(&options.dir)?;
+    let mut owner = AsOwner::of_new_node(&options.dir)?;
     // If it cannot be read, the start says why.
     let stored = NodeDir::open_without_lock(owner.path()).ok();
     let unlock = owner.as_caller(|| unlock(stored.as_ref(), options.passphrase_fd))??;
