@@ -73,11 +73,20 @@ fn ask(dir: &Path) -> Result<(String, Result<Context, String>), CommandError> {
         holdfast_client::local_node::ask(dir).map(|it| (it.node, it.root.map(Context::from)));
     answer.map_err(|error| {
         CommandError::unreachable(format!(
-            "there is no context, and the node in {} does not answer: {error}; start it with `systemctl \
-             start holdfast`, upgrade it if it runs an earlier release, or name a context with --context",
-            dir.display()
+            "there is no context, and the node in {} does not answer: {error}; {}, upgrade it if it runs \
+             an earlier release, or name a context with --context",
+            dir.display(),
+            start_advice()
         ))
     })
+}
+
+fn start_advice() -> &'static str {
+    #[cfg(target_os = "linux")]
+    if holdfast_os::systemctl::manages("holdfast.service") {
+        return "start it with `systemctl start holdfast`";
+    }
+    "start it"
 }
 
 const NODE_DIR: &str = "/var/lib/holdfast";

@@ -317,7 +317,7 @@ fn print_next_steps(dir: &NodeDir, path: &Path) {
 }
 
 fn start_command(path: &Path) -> String {
-    if service_dir::is(path) {
+    if service_dir::is(path) && service_dir::has_unit() {
         "systemctl enable --now holdfast".to_owned()
     } else {
         format!("kvd run --dir {}", absolute(path).display())

@@ -14,7 +14,7 @@ use crate::{
     cli::{
         orphan,
         owner::AsOwner,
-        root_identity, systemd,
+        root_identity, service_dir, systemd,
         telemetry::{self, LogFormat, LogLevel, TelemetryError},
     },
     http::HttpError,
@@ -176,6 +176,9 @@ async fn serve(
     mut stop: StopSignals,
     settle: impl AsyncFnOnce(&Node),
 ) -> Result<(), RunError> {
+    if !service_dir::has_unit() {
+        node.context().program.set_without_unit();
+    }
     let name = node.name();
     let address = node.address().to_string();
     let http = monitoring.address().map(|address| address.to_string());

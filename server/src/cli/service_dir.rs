@@ -2,7 +2,10 @@
 
 use std::{io, os::fd::OwnedFd, path::Path};
 
+use holdfast_os::systemctl;
 use rustix::fs::{self, AtFlags, Dir, FileType, Gid, Mode, OFlags, Uid};
+
+use super::start::unit::UNIT;
 
 /// The variable that stands for `--dir`. As for `kvctl`, an empty one counts as unset.
 pub(crate) fn variable() -> Option<&'static str> {
@@ -17,13 +20,15 @@ pub(crate) fn existing() -> Option<&'static str> {
 
 /// Whether `holdfast.service` is installed and runs the node in `dir`.
 pub(crate) fn is(dir: &Path) -> bool {
-    let has_unit = ["/etc", "/usr/local/lib", "/usr/lib", "/lib"]
-        .iter()
-        .any(|prefix| Path::new(prefix).join(UNIT).exists());
     match (dir.canonicalize(), Path::new(PATH).canonicalize()) {
-        (Ok(dir), Ok(own)) => has_unit && dir == own,
+        (Ok(dir), Ok(own)) => dir == own && systemctl::is_installed(UNIT),
         _ => false,
     }
+}
+
+/// Whether advice may name `holdfast.service`. That is not so in a container.
+pub(crate) fn has_unit() -> bool {
+    systemctl::manages(UNIT)
 }
 
 /// Gives the files that root has left in the folder, for instance with an editor, to the folder's owner. Private ones
@@ -71,5 +76,4 @@ fn change_owner(folder: &OwnedFd, user: Uid, group: Gid) -> io::Result<()> {
 }
 
 pub(crate) const PATH: &str = "/var/lib/holdfast";
-const UNIT: &str = "systemd/system/holdfast.service";
 const VARIABLE: &str = "HOLDFAST_NODE_DIR";

@@ -3,6 +3,7 @@
 use std::{
     collections::HashMap,
     io,
+    path::Path,
     process::{Command, Output, Stdio},
 };
 
@@ -15,6 +16,17 @@ pub enum SystemctlError {
     /// With its error output.
     #[error("systemctl: {}", .0.trim().replace('\n', " "))]
     Failed(String),
+}
+
+/// Whether systemd runs here and has this unit. Starts no program.
+pub fn manages(unit: &str) -> bool {
+    Path::new("/run/systemd/system").is_dir() && is_installed(unit)
+}
+
+/// Whether the unit has a file, also if systemd does not run.
+pub fn is_installed(unit: &str) -> bool {
+    let mut prefixes = ["/etc", "/usr/local/lib", "/usr/lib", "/lib"].iter();
+    prefixes.any(|prefix| Path::new(prefix).join("systemd/system").join(unit).exists())
 }
 
 /// Runs it, and returns its output. Blocks.

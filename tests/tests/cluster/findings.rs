@@ -92,10 +92,7 @@ async fn lost_nodes_appear_in_status_check_and_metrics_until_they_return() {
     until_check(&context, 1, "HOLDFAST WARNING - n3: it does not answer").await;
     until_metric(&cluster, DOWN, true).await;
     let status = kvctl(&context, &["status"]).await.stdout;
-    assert!(
-        status.contains("systemctl restart holdfast # on n3"),
-        "{status}"
-    );
+    assert!(status.contains("restart the program # on n3"), "{status}");
 
     cluster.kill(1);
     until_check(&context, 2, "HOLDFAST CRITICAL - 1 of 3 voters").await;

@@ -78,8 +78,16 @@ async fn nodes_with_the_same_settings_wait_for_each_other_and_form_a_cluster() {
         .await
         .success();
 
-    // The advice for a lost folder is one that an operator can follow.
+    // As in a container, no unit has started these nodes.
     last.kill();
+    let advises = || async {
+        let status = program::kvctl(&context, &["status"]).await.stdout;
+        assert!(!status.contains("systemctl"), "{status}");
+        status.contains("restart the program # on").then_some(())
+    };
+    wait::until("advice", TIMEOUT, advises).await.unwrap();
+
+    // The advice for a lost folder is one that an operator can follow.
     fs::remove_dir_all(site.folder.join("n2")).unwrap();
     let mut command = site.command(2);
     command.args(["--advertise", &site.addresses[2]]);

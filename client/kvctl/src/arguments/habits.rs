@@ -156,7 +156,7 @@ const COMMANDS: &[(&str, &str)] = &[
     ),
     (
         "service restart, app restart",
-        "`kvctl service stop` and `kvctl service start` restart a service with failover; otherwise use systemctl",
+        "`kvctl service stop` and `kvctl service start` restart a service with failover; otherwise use whatever has started it",
     ),
     (
         "app move, app failover, app switch",

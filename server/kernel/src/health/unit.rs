@@ -8,7 +8,7 @@ pub(super) const ELECTIONS: &str = "journalctl -u holdfast -g 'the leader'";
 pub(super) const AUDIT_SETTINGS: &str =
     "editor /var/lib/holdfast/audit.toml && systemctl restart holdfast";
 
-/// The same solution for an embedded replica or a node of `kvd dev`.
+/// The same solution for an embedded replica, a container or a node of `kvd dev`.
 pub(super) fn remove_from(solution: &mut String) {
     for (command, words) in [
         (RESTART, "restart the program"),

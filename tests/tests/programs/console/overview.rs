@@ -20,7 +20,7 @@ async fn open_page_shows_traffic_and_failures() {
     subject.cluster.kill(leader);
     browser.expect("#nodes", "down");
     browser.expect("#findings", "node-down");
-    browser.expect("#findings code", "systemctl");
+    browser.expect("#findings code", "restart the program");
     browser.check_layout("overview");
 
     subject.cluster.kill((leader + 1) % 3);

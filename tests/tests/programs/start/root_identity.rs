@@ -21,7 +21,7 @@ async fn root_administers_under_the_name_of_its_node_after_the_first_node_is_los
     n1.node = None;
     n1.run("kvctl status")
         .await
-        .fails(4, &["systemctl start holdfast"]);
+        .fails(4, &["does not answer", "start it"]);
     let files = "find . -type f ( -name *.key -o -name *.crt -o -path ./home/* )";
     let before = n2.ok(files).await;
     for line in [
