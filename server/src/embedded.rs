@@ -51,6 +51,7 @@ use zeroize::Zeroizing;
 
 pub use self::error::{BootstrapError, EmbeddedError};
 use self::list::Shared;
+pub(crate) use self::waiting::WaitReason;
 use crate::{
     init::InitOptions,
     join::JoinOptions,
@@ -69,6 +70,7 @@ pub struct Embedded {
     passphrase: Option<String>,
     recovery_secret: Option<Zeroizing<String>>,
     origin: Origin,
+    pub(crate) wait_reason: WaitReason,
 }
 
 /// Where a new replica comes from.
@@ -93,6 +95,7 @@ impl Embedded {
             passphrase: None,
             recovery_secret: None,
             origin: Origin::None,
+            wait_reason: WaitReason::default(),
         }
     }
 

@@ -24,9 +24,7 @@ impl Source {
         match Context::discover_path() {
             found if cfg!(windows) => found.map(Self::File),
             Err(ContextError::None { .. }) if file.is_file() => Ok(Self::File(file)),
-            Err(ContextError::None { .. }) if dir.join("node.toml").is_file() => {
-                Ok(Self::Node(dir))
-            }
+            Err(ContextError::None { .. }) if has_node(&dir) => Ok(Self::Node(dir)),
             found => found.map(Self::File),
         }
     }
@@ -57,6 +55,18 @@ impl Source {
             Self::Node(dir) => Ok(Some(ask(dir)?.0)),
         }
     }
+}
+
+/// Whether there is no context but one that a node on this machine may yet provide.
+pub(crate) fn depends_on_node() -> bool {
+    let has_none = matches!(Context::discover_path(), Err(ContextError::None { .. }));
+    let dir = node_dir();
+    has_none && !cfg!(windows) && (dir != Path::new(NODE_DIR) || dir.is_dir())
+}
+
+/// A node that waits for its cluster has an empty folder.
+fn has_node(dir: &Path) -> bool {
+    dir.join("node.toml").is_file() || (dir.read_dir().is_ok() && ask(dir).is_ok())
 }
 
 fn node_dir() -> PathBuf {

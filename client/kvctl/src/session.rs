@@ -11,7 +11,7 @@ use holdfast_client::{Client, ClientOptions, ConnectError, Context, MemberFile, 
 use crate::{
     arguments::{Common, Format},
     convert::duration,
-    default_context::Source,
+    default_context::{self, Source},
     error::CommandError,
     output::Output,
     prompt::Prompt,
@@ -101,6 +101,13 @@ impl Session {
     /// Creates a client without connecting.
     pub(crate) fn client(&self) -> Result<Client, CommandError> {
         self.client_of(&self.context()?)
+    }
+
+    /// Whether the context has to come from a node on this machine, which may still be starting.
+    pub(crate) fn depends_on_node(&self) -> bool {
+        self.common.context.is_none()
+            && self.agent().is_none()
+            && default_context::depends_on_node()
     }
 
     /// A client that remembers the members next to its context, or else in the user's state. Root's client gets

@@ -8,6 +8,7 @@ mod init;
 mod join;
 mod list;
 mod operator;
+mod ready;
 mod recover;
 mod set_address;
 mod start;
@@ -31,6 +32,7 @@ use self::{
     join::JoinArguments,
     list::ListArguments,
     operator::OperatorArguments,
+    ready::ReadyArguments,
     recover::RecoverArguments,
     set_address::SetAddressArguments,
 };
@@ -114,6 +116,12 @@ enum Command {
     /// until all of them run.
     #[command(after_help = "Example:\n  kvd run --dir /var/lib/holdfast")]
     Run(RunArguments),
+    /// Check whether the node on this machine serves
+    ///
+    /// For the health check of a container. Needs no identity and no HTTP port. If the node is not ready, the command says
+    /// what it waits for, and exits with 1.
+    #[command(after_help = "Example:\n  kvd ready")]
+    Ready(ReadyArguments),
     /// Run a local cluster until ctrl-c, one process for each node
     #[command(after_help = "Example:\n  kvd dev --dir /tmp/holdfast")]
     Dev(DevArguments),
@@ -240,6 +248,7 @@ impl Arguments {
             Command::SetAddress(arguments) => arguments.execute(),
             Command::Operator(arguments) => arguments.execute(),
             Command::Run(arguments) => arguments.execute(),
+            Command::Ready(arguments) => arguments.execute(),
             Command::Dev(arguments) => {
                 if let Some(dir) = &arguments.dir {
                     owner::warn_if_shared(dir);

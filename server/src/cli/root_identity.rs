@@ -1,11 +1,12 @@
-//! Gives root on the machine of a voter a short-lived identity, through the socket of [`local_node`].
+//! The socket of [`local_node`]. It tells every user whether the node serves, and gives root on a voter a short-lived identity.
 //!
-//! Invariants: (1) Only root gets it: commands that the node runs have the node's user. (2) Its key is stored nowhere.
+//! Invariants: (1) Only root gets the identity: commands that the node runs have the node's user. (2) Its key is stored nowhere.
 
 use std::{
+    convert::Infallible,
     fs::File,
     io,
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -16,50 +17,95 @@ use holdfast_kernel::{
     api::certificates,
     cluster_version::{self, NODE_ROOTS},
     context::NodeContext,
+    dir::files,
     identity::{NodeKey, authority::to_pem},
 };
-use holdfast_os::local_socket::{self, Stream};
+use holdfast_os::local_socket::{self, Listener, Stream};
 use tokio::io::AsyncWriteExt as _;
 use zeroize::Zeroizing;
 
-use crate::node::Health;
+use crate::http::Vitals;
 
 /// Runs until the node stops. The node also works without the socket.
-pub(super) async fn serve(context: Arc<NodeContext>, health: Health) {
-    if let Err(error) = accept(&context, &health).await {
-        tracing::warn!(%error, "could not open the local socket, so root needs a context for kvctl here");
+pub(super) async fn serve(context: Arc<NodeContext>, vitals: Arc<dyn Vitals>) {
+    let socket = match Socket::open(context.dir.path()).await {
+        Ok(socket) => socket,
+        Err(error) => {
+            tracing::warn!(%error, "could not open the local socket, so `kvd ready` fails, and root needs a context for kvctl here");
+            return;
+        }
+    };
+    while let Some(stream) = context.closing.run_until_cancelled(socket.accept()).await {
+        tokio::spawn(answer(context.clone(), vitals.clone(), stream));
     }
 }
 
-async fn accept(context: &Arc<NodeContext>, health: &Health) -> io::Result<()> {
-    // While the folder is open, no other one gets its number.
-    let folder = File::open(context.dir.path())?;
-    let name = local_node::socket_name(&folder.metadata()?);
-    let listener = local_socket::listen(&PathBuf::from(format!("@{name}"))).await?;
-    while let Some(accepted) = context.closing.run_until_cancelled(listener.accept()).await {
-        match accepted {
-            Ok((stream, _)) => drop(tokio::spawn(answer(
-                context.clone(),
-                health.clone(),
-                stream,
-            ))),
-            Err(_) => tokio::time::sleep(ACCEPT_PAUSE).await,
+/// Says what the start of the node at `address` waits for. Drop it before [`serve`].
+pub(super) async fn serve_while_starting(
+    dir: &Path,
+    address: &str,
+    vitals: Arc<dyn Vitals>,
+) -> Infallible {
+    // The socket has its name from the folder. If that cannot be used, the start says why.
+    if !dir.exists() {
+        drop(files::create_private_folder(dir));
+    }
+    let Ok(socket) = Socket::open(dir).await else {
+        return std::future::pending().await;
+    };
+    loop {
+        let stream = socket.accept().await;
+        let why = vitals.ready().err().unwrap_or_default();
+        let answer = Answer {
+            node: address.to_owned(),
+            waiting: Some(why.clone()),
+            root: Err(why),
+        };
+        tokio::spawn(send(answer, stream));
+    }
+}
+
+struct Socket {
+    listener: Listener,
+    /// While the folder is open, no other one gets its number.
+    _folder: File,
+}
+
+impl Socket {
+    async fn open(dir: &Path) -> io::Result<Self> {
+        let folder = File::open(dir)?;
+        let name = local_node::socket_name(&folder.metadata()?);
+        Ok(Self {
+            listener: local_socket::listen(&PathBuf::from(format!("@{name}"))).await?,
+            _folder: folder,
+        })
+    }
+
+    async fn accept(&self) -> Stream {
+        loop {
+            match self.listener.accept().await {
+                Ok((stream, _)) => return stream,
+                Err(_) => tokio::time::sleep(ACCEPT_PAUSE).await,
+            }
         }
     }
-    Ok(())
 }
 
-async fn answer(context: Arc<NodeContext>, health: Health, mut stream: Stream) {
+async fn answer(context: Arc<NodeContext>, vitals: Arc<dyn Vitals>, stream: Stream) {
     let is_root = stream.peer_cred().is_ok_and(|peer| peer.uid() == 0);
     let answer = Answer {
         node: context.name.to_string(),
-        waiting: health.ready().and_then(|()| check_keys(&context)).err(),
+        waiting: vitals.ready().and_then(|()| check_keys(&context)).err(),
         root: if is_root {
             issue(&context).await
         } else {
             Err("only root gets an identity from it; use sudo, or --context".to_owned())
         },
     };
+    send(answer, stream).await;
+}
+
+async fn send(answer: Answer, mut stream: Stream) {
     let text = Zeroizing::new(serde_json::to_vec(&answer).expect("strings are JSON"));
     // The caller may have gone.
     drop(stream.write_all(&text).await);

@@ -17,6 +17,7 @@ use crate::{
         root_identity, service_dir, systemd,
         telemetry::{self, LogFormat, LogLevel, TelemetryError},
     },
+    embedded::WaitReason,
     http::HttpError,
     node::{Node, StartError},
 };
@@ -90,7 +91,7 @@ pub fn run(options: &RunOptions) -> Result<(), RunError> {
         if options.follow_parent {
             node.context().program.set_without_unit();
         }
-        let monitoring = Monitoring::open(http.as_deref(), metrics).await?;
+        let monitoring = Monitoring::open(http.as_deref(), metrics, WaitReason::default()).await?;
         serve(node, &monitoring, stop, async |_| ()).await
     })
 }
@@ -182,7 +183,7 @@ async fn serve(
     let name = node.name();
     let address = node.address().to_string();
     let http = monitoring.address().map(|address| address.to_string());
-    node.run_in_background(|context| root_identity::serve(context, node.health()));
+    node.run_in_background(|context| root_identity::serve(context, monitoring.vitals()));
     systemd::ready();
     let reporting = async {
         settle(&node).await;

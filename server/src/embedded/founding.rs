@@ -95,7 +95,7 @@ fn join_existing(list: &ReplicaList, answers: &Answers) -> Option<Step> {
             && let Stage::Member(cluster) = &greeting.stage
             && cluster.can_admit
         {
-            why = "does not list this replica; restart one of its replicas with the new list";
+            why = "does not list this replica; restart its replicas with the longer list";
             if greeting.list.contains(&list.own) {
                 chosen.get_or_insert(cluster);
                 admitting.push((*address).to_owned());

@@ -65,7 +65,7 @@ async fn take_steps(
     let first_stage = stage.borrow().clone();
     let replaces = *joining == Stage::Replacing;
     let mut is_new_address = None;
-    let mut waiting = Waiting::new();
+    let mut waiting = Waiting::shown_in(&replica.wait_reason);
     let mut before = Answers::new();
     loop {
         let answers = greeting::ask_others(list).await;

@@ -59,7 +59,9 @@ impl Embedded {
         Box::pin(async move {
             let context = node.context();
             if context.listed.iter().any(|listed| listed.is_forming) {
-                Waiting::new().until_ready(node).await?;
+                Waiting::shown_in(&self.wait_reason)
+                    .until_ready(node)
+                    .await?;
             }
             if let Some(key) = self.recovery_key()? {
                 secrets::enable(node, key).await?;

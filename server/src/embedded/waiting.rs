@@ -1,6 +1,9 @@
 //! Tells the operator what a start is waiting for.
 
-use std::time::{Duration, Instant};
+use std::{
+    sync::{Arc, Mutex},
+    time::{Duration, Instant},
+};
 
 use crate::node::{Node, StartError};
 
@@ -10,11 +13,33 @@ pub(super) struct Waiting {
     /// When the reason is logged, if it still holds.
     due: Instant,
     logged_at: Instant,
+    shown: WaitReason,
+}
+
+/// What a start has last waited for. Clones share it.
+#[derive(Clone, Default)]
+pub(crate) struct WaitReason(Arc<Mutex<Option<String>>>);
+
+impl WaitReason {
+    pub(crate) fn get(&self) -> Option<String> {
+        self.0.lock().ok()?.clone()
+    }
+
+    fn set(&self, why: &str) {
+        if let Ok(mut reason) = self.0.lock() {
+            *reason = Some(why.to_owned());
+        }
+    }
 }
 
 impl Waiting {
     pub(super) fn new() -> Self {
+        Self::shown_in(&WaitReason::default())
+    }
+
+    pub(super) fn shown_in(reason: &WaitReason) -> Self {
         Self {
+            shown: reason.clone(),
             why: String::new(),
             due: Instant::now(),
             logged_at: Instant::now(),
@@ -25,6 +50,7 @@ impl Waiting {
     pub(super) async fn pause(&mut self, why: String) {
         let now = Instant::now();
         if why != self.why {
+            self.shown.set(&why);
             self.why = why;
             self.due = (now + MIN_DURATION).min(self.logged_at + REMINDER_INTERVAL);
         }

@@ -1,8 +1,12 @@
 //! `kvd run` with a list of members. The founding itself is tested with embedded replicas.
 
-use std::{fs, process::Command, time::Duration};
+use std::{fs, path::Path, process::Command, time::Duration};
 
-use holdfast_tests::harness::{Folder, Process, binaries, http, ports, program, wait};
+use holdfast_tests::harness::{
+    Folder, Process, binaries, http, ports,
+    program::{self, ProgramOutput},
+    wait,
+};
 use rustix::process::Signal;
 
 /// The settings of three machines.
@@ -48,6 +52,23 @@ impl Site {
         let mut command = self.command(node);
         command.args(["--advertise", &self.addresses[node]]);
         Process::spawn(&mut command, &self.folder.join(format!("n{node}.log"))).unwrap()
+    }
+
+    /// A program on the machine of a node, for a user without a context.
+    async fn run_on(&self, node: usize, path: &Path, line: &str) -> ProgramOutput {
+        let mut command = tokio::process::Command::new(path);
+        command.env_clear().env("HOME", self.folder.path());
+        command.env("HOLDFAST_NODE_DIR", self.folder.join(format!("n{node}")));
+        program::run_for(command.args(line.split(' ')), 2 * TIMEOUT).await
+    }
+
+    async fn until_probe_says(&self, node: usize, code: i32, words: &str) {
+        let says = || async {
+            let probe = self.run_on(node, &binaries::kvd(), "ready").await;
+            let is_said = probe.stdout.contains(words) || probe.stderr.contains(words);
+            (probe.code == Some(code) && is_said).then_some(())
+        };
+        wait::until(words, TIMEOUT, says).await.unwrap();
     }
 
     async fn until_answers(&self, node: usize, path: &str, status: u16) {
@@ -190,6 +211,51 @@ async fn a_variable_names_the_folder_unless_the_option_does() {
     assert!(!settings("given").contains("\"127.0.0.1:1\""));
     kvd("", "run").await.fails(2, &["--dir"]);
     kvd("", "operator renew --dir given").await.success();
+}
+
+#[tokio::test]
+async fn a_new_node_says_that_it_waits_for_the_longer_list() {
+    let site = Site::new();
+    let start = |node: usize, count: usize| {
+        let mut command = site.command(node);
+        command.env("HOLDFAST_MEMBERS", site.addresses[..count].join(","));
+        command.args(["--advertise", &site.addresses[node]]);
+        Process::spawn(&mut command, &site.folder.join(format!("n{node}.log"))).unwrap()
+    };
+    site.until_probe_says(0, 1, "no node answers").await;
+    let mut first = start(0, 1);
+    site.until_probe_says(0, 0, "is ready").await;
+
+    let _second = start(1, 2);
+    site.until_probe_says(1, 1, "the longer list").await;
+    let (_, why) = http::request(&site.http[1], "GET", "/readyz", "")
+        .await
+        .unwrap();
+    assert!(why.contains("the longer list"), "{why}");
+    let status = "status --wait healthy --timeout 1s";
+    let impatient = site.run_on(1, &binaries::kvctl(), status).await;
+    impatient.fails(1, &["the longer list"]);
+
+    first.kill();
+    let _first = start(0, 2);
+    site.until_probe_says(1, 0, "is ready").await;
+}
+
+#[tokio::test]
+async fn status_waits_for_a_local_node_that_is_still_starting() {
+    let site = Site::new();
+    let kvctl = binaries::kvctl();
+    // Only root gets an identity from a node that has not founded the cluster.
+    let local = usize::from(rustix::process::geteuid().is_root());
+    let status = site.run_on(local, &kvctl, "status --wait healthy --timeout 60s");
+    let starts = async {
+        let alone = site.start(local);
+        site.until_probe_says(local, 1, "needs every listed replica")
+            .await;
+        [alone, site.start(1 - local), site.start(2)]
+    };
+    let (status, _nodes) = tokio::join!(status, starts);
+    status.success();
 }
 
 const SECRET: &str = "5f0c1e7a9b3d48e6a2c4f6081b3d5f79";

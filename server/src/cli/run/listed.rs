@@ -7,14 +7,10 @@ use holdfast_os::StopSignals;
 use holdfast_seal::Protector;
 use zeroize::Zeroizing;
 
-use super::{
-    RunOptions, configure,
-    monitoring::{Monitoring, WAITING},
-    runtime, serve, set_up_process,
-};
+use super::{RunOptions, configure, monitoring::Monitoring, runtime, serve, set_up_process};
 use crate::{
     Embedded,
-    cli::{owner::AsOwner, systemd, telemetry},
+    cli::{owner::AsOwner, root_identity, systemd, telemetry},
     embedded::EmbeddedError,
     node::{IfRemoved, Node},
 };
@@ -47,7 +43,8 @@ pub(crate) fn run(options: &RunOptions, list: &ListOptions) -> Result<(), Box<dy
         let mut stop = StopSignals::listen()?;
         let stored_http = || stored.as_ref()?.configuration().http.as_deref();
         let http = options.http.as_deref().or_else(stored_http);
-        let monitoring = Monitoring::open(http, telemetry::start_metrics()?).await?;
+        let metrics = telemetry::start_metrics()?;
+        let monitoring = Monitoring::open(http, metrics, replica.wait_reason.clone()).await?;
         let waiting = async {
             // The next machine may be started only when `systemctl start` has returned on this one.
             if stored.is_none() {
@@ -56,9 +53,12 @@ pub(crate) fn run(options: &RunOptions, list: &ListOptions) -> Result<(), Box<dy
             }
             stop.received().await
         };
+        let starting =
+            root_identity::serve_while_starting(owner.path(), &list.advertise, monitoring.vitals());
         let node = tokio::select! {
             biased;
             node = start(&replica, options, unlock) => node?,
+            never = starting => match never {},
             signal = waiting => {
                 tracing::info!(signal, "stopping");
                 return Ok(());
@@ -113,3 +113,5 @@ async fn start(
     }
     Ok(Node::start_or(dir, IfRemoved::Report, listed).await?)
 }
+
+const WAITING: &str = "the node waits for the other members; its log says why";

@@ -8,6 +8,7 @@ use std::{
 use metrics_exporter_prometheus::PrometheusHandle;
 
 use crate::{
+    embedded::WaitReason,
     http::{self, HttpError, HttpServer, NodeVitals, Vitals},
     node::Node,
 };
@@ -22,8 +23,12 @@ impl Monitoring {
     pub(super) async fn open(
         address: Option<&str>,
         metrics: PrometheusHandle,
+        wait_reason: WaitReason,
     ) -> Result<Self, HttpError> {
-        let vitals = Arc::new(ProcessVitals(OnceLock::new()));
+        let vitals = Arc::new(ProcessVitals {
+            node: OnceLock::new(),
+            wait_reason,
+        });
         let http = match address {
             Some(address) => {
                 Some(HttpServer::start(address, vitals.clone(), metrics.clone()).await?)
@@ -41,9 +46,13 @@ impl Monitoring {
         self.http.as_ref().map(HttpServer::address)
     }
 
+    pub(super) fn vitals(&self) -> Arc<dyn Vitals> {
+        self.vitals.clone()
+    }
+
     /// From now on, the answers are those of this node.
     pub(super) fn follow(&self, node: &Node) {
-        self.vitals.0.get_or_init(|| NodeVitals::of(node));
+        self.vitals.node.get_or_init(|| NodeVitals::of(node));
         let vitals = self.vitals.clone();
         let metrics = self.metrics.clone();
         node.serve_metrics(move || http::render(&*vitals, &metrics));
@@ -55,26 +64,31 @@ impl Monitoring {
 }
 
 /// A process that waits for its cluster is alive, but not ready.
-struct ProcessVitals(OnceLock<NodeVitals>);
+struct ProcessVitals {
+    node: OnceLock<NodeVitals>,
+    wait_reason: WaitReason,
+}
 
 impl Vitals for ProcessVitals {
     fn live(&self) -> Result<(), String> {
-        self.0.get().map_or(Ok(()), Vitals::live)
+        self.node.get().map_or(Ok(()), Vitals::live)
     }
 
     fn ready(&self) -> Result<(), String> {
-        self.0.get().ok_or(WAITING)?.ready()
+        match (self.node.get(), self.wait_reason.get()) {
+            (Some(node), _) => node.ready(),
+            (None, Some(why)) => Err(format!("the node waits: {why}")),
+            (None, None) => Err("the node is starting".to_owned()),
+        }
     }
 
     fn measure(&self) {
-        if let Some(node) = self.0.get() {
+        if let Some(node) = self.node.get() {
             node.measure();
         }
     }
 
     fn findings(&self) -> String {
-        self.0.get().map(Vitals::findings).unwrap_or_default()
+        self.node.get().map(Vitals::findings).unwrap_or_default()
     }
 }
-
-pub(super) const WAITING: &str = "the node waits for the other members; its log says why";

@@ -41,7 +41,7 @@ pub(crate) struct Status {
     #[arg(long, conflicts_with = "wait")]
     watch: bool,
 
-    /// Wait until the cluster is in this state, at most for --timeout
+    /// Wait until the cluster is in this state, at most for --timeout. Also waits for a node that is starting on this machine
     #[arg(long, value_enum, value_name = "STATE")]
     wait: Option<Awaited>,
 }
@@ -70,12 +70,16 @@ struct Observed {
 
 impl Status {
     pub(crate) async fn run(self, session: &Session) -> Result<ExitCode, CommandError> {
-        let client = session.client()?;
+        let deadline = Instant::now() + session.common.timeout;
+        let client = match self.wait {
+            Some(_) if session.depends_on_node() => until_node_started(session, deadline).await?,
+            _ => session.client()?,
+        };
         if self.watch {
             return watch(session, &client).await;
         }
         let observed = match self.wait {
-            Some(Awaited::Healthy) => until_healthy(session, &client).await?,
+            Some(Awaited::Healthy) => until_healthy(session, &client, deadline).await?,
             None => Observed::new(&client).await?,
         };
         observed.print(session, &client)?;
@@ -133,8 +137,20 @@ async fn watch(session: &Session, client: &Client) -> Result<ExitCode, CommandEr
     }
 }
 
-async fn until_healthy(session: &Session, client: &Client) -> Result<Observed, CommandError> {
-    let deadline = Instant::now() + session.common.timeout;
+async fn until_node_started(session: &Session, deadline: Instant) -> Result<Client, CommandError> {
+    loop {
+        match session.client() {
+            Err(_) if Instant::now() < deadline => tokio::time::sleep(WAIT_INTERVAL).await,
+            result => return result,
+        }
+    }
+}
+
+async fn until_healthy(
+    session: &Session,
+    client: &Client,
+    deadline: Instant,
+) -> Result<Observed, CommandError> {
     loop {
         let observed = Observed::new(client).await;
         let reason = match observed {
