@@ -96,6 +96,7 @@ pub const IDS: &[&str] = &[
     "rule-wildcard",
     "certificate-expiring",
     "machine-waiting",
+    "token-expiring",
     "certificate-not-renewed",
     "certificate-not-served",
     "service-ca-changing",

@@ -30,3 +30,4 @@ mod rollback;
 mod sealed_format;
 mod settings_files;
 mod start;
+mod tokens;

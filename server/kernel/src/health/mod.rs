@@ -12,6 +12,7 @@ pub mod replication;
 mod rules;
 pub mod status;
 mod time;
+mod tokens;
 mod unit;
 
 use std::{
@@ -65,6 +66,7 @@ pub async fn check(context: &Arc<NodeContext>) -> Result<Checked, Status> {
             cluster::recovery(key.verified_at.map(|at| state.corrected_time(at)), now)
         }));
         findings.extend(expiry::findings(&context, &state));
+        findings.extend(tokens::findings(&state, now));
         findings.extend(processes::findings(&status));
         findings.extend(capacity::findings(&state));
         findings.extend(rules::findings(&state));

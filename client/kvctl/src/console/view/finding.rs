@@ -63,7 +63,7 @@ pub(in crate::console) fn link(finding: &Finding, operator: &Operator) -> Option
             readable.cover(&key).then_some(link)
         }
         "escrow-in-doubt" if operator.listable.cover(escrow::FOLDER) => section("escrow-report"),
-        "rule-wildcard" => section("access"),
+        "rule-wildcard" | "token-expiring" => section("access"),
         "hook-failed" | "override-active" | "cluster-reverted" => {
             Some(section("fleet")?.with("prefix", prefix))
         }
