@@ -23,6 +23,9 @@ impl Agent {
     /// Does not connect yet.
     pub(crate) fn new(settings: &Settings, is_dry_run: bool) -> Result<Self, CommandError> {
         crate::logging::start();
+        if !is_dry_run {
+            crate::install::reset_state(&settings.state);
+        }
         let client = connect(
             settings.context.as_deref(),
             Some(&settings.state),

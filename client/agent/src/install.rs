@@ -21,6 +21,7 @@ mod desired;
 mod diff;
 mod drift;
 mod foreign;
+mod own_folders;
 mod record;
 mod single_files;
 mod versions;
@@ -40,6 +41,7 @@ pub(crate) use self::{
     diff::diff,
     drift::find_drift,
     foreign::{ForeignError, keep_foreign_files},
+    own_folders::reset_state,
     record::{HookRun, Installed, Recipe, Record, RecordError, RecordFile, now_ms},
 };
 use self::{desired::DesiredFile, diff::FileOnDisk, record::InstalledFile};

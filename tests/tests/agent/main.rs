@@ -27,6 +27,7 @@ mod rollouts;
 mod sets;
 mod socket;
 mod vault;
+mod volumes;
 mod watched;
 
 use std::time::Duration;

@@ -18,7 +18,7 @@ use holdfast_os::{AccountId, Replacement, modes, write_options};
 use holdfast_plan::set::{Memory, SLOTS, Slot};
 use serde::{Deserialize, Serialize};
 
-use super::{DesiredSet, SecretVersions};
+use super::{DesiredSet, SecretVersions, own_folders::is_writable_by_others};
 use crate::{
     certificate::CertificateSummary,
     settings::{Layout, SetName},
@@ -365,10 +365,10 @@ impl RecordFile {
     fn read(path: &Path) -> Record {
         let location = guarded_fs::Location::of(path, guarded_fs::Access::Read);
         let text = match location.and_then(guarded_fs::Location::read) {
-            Ok((text, writers)) if writers.is_empty() => text,
+            Ok((text, writers)) if writers.is_empty() && !is_writable_by_others(path) => text,
             // A record names files that the agent deletes.
             Ok(_) => {
-                tracing::warn!(path = %path.display(), "ignoring a record that another user can change; give its folder to root");
+                tracing::warn!(path = %path.display(), "ignoring a record that another user can change; let only the agent's user write to its folder");
                 return Record::default();
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Record::default(),
@@ -392,7 +392,7 @@ impl RecordFile {
     }
 
     fn folder(state: &Path) -> PathBuf {
-        state.join("records")
+        state.join(RECORDS)
     }
 
     fn path(state: &Path, set: &SetName) -> PathBuf {
@@ -413,5 +413,7 @@ fn failed(path: &Path, action: &'static str) -> impl FnOnce(io::Error) -> Record
     }
 }
 
+/// Their folder in the state.
+pub(super) const RECORDS: &str = "records";
 /// Format version. It does not change when fields are added.
 const FORMAT: u32 = 1;

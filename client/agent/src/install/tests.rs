@@ -213,7 +213,7 @@ fn symbolic_links_and_unusable_paths_are_rejected_unchanged() {
     assert!(install_error(&taken).contains("is not a symbolic link"));
 
     let open = root.join("open");
-    fs::create_dir(&open).unwrap();
+    fs::create_dir_all(open.join("of another program")).unwrap();
     fs::set_permissions(&open, fs::Permissions::from_mode(0o777)).unwrap();
     assert!(install_error(&settings(&open, "")).contains("writable by all users"));
     fs::set_permissions(&open, fs::Permissions::from_mode(0o775)).unwrap();

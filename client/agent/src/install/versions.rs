@@ -7,7 +7,7 @@ use std::{
 
 use holdfast_os::{Access, Directory, Entry, Owner, is_trusted_user};
 
-use super::{CURRENT, DesiredSet, InstallError, watched, write_file};
+use super::{CURRENT, DesiredSet, InstallError, own_folders, watched, write_file};
 use crate::settings::SetSettings;
 
 /// A version that is written but not in use.
@@ -26,7 +26,11 @@ pub(super) fn stage(
     serial: u64,
     desired: &DesiredSet,
 ) -> Result<Staged, InstallError> {
-    let root = usable(Directory::create(folder, access)?, folder, access)?;
+    let root = Directory::create(folder, access)?;
+    if own_folders::needs_reset(&root, access)? {
+        own_folders::reset_set(&root, access)?;
+    }
+    let root = usable(root, folder, access)?;
     delete_leftovers(&root)?;
     let staging = format!("{STAGING}{serial:06}");
     let version = format!("{serial:06}-r{}", desired.revision);
@@ -204,6 +208,7 @@ pub(super) fn read_nested(
 pub(super) fn check(folder: &Path, access: Access) -> Result<(), InstallError> {
     match Directory::open(folder) {
         Err(error) if error.is_not_found() => Ok(()),
+        Ok(root) if own_folders::needs_reset(&root, access)? => Ok(()),
         root => usable(root?, folder, access).map(drop),
     }
 }
