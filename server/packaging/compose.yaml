@@ -1,4 +1,4 @@
-# Three nodes with the same settings. docs/reference/install.md explains how to build the image and create the secrets.
+# Three nodes with the same settings. docs/guides/containers.md explains how to build the image and create the secrets.
 
 x-node: &node
   image: holdfast
@@ -10,7 +10,12 @@ x-node: &node
     HOLDFAST_CLUSTER_SECRET_FILE: /run/secrets/cluster
     HOLDFAST_RECOVERY_SECRET_FILE: /run/secrets/recovery
   secrets: [cluster, recovery]
+  healthcheck:
+    test: kvd ready
+    interval: 5s
+    start_period: 2m
   read_only: true
+  tmpfs: [/tmp]
   restart: unless-stopped
   stop_grace_period: 30s
 

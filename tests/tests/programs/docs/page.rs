@@ -50,8 +50,8 @@ pub(crate) fn all() -> Vec<Page> {
 pub(crate) fn guides() -> Vec<Page> {
     let mut guides = all();
     guides.retain(|page| page.path.starts_with("docs/guides"));
-    // `new_project` and `package::apps` run these.
-    let others = ["embedding.md", "app-add.md"];
+    // `new_project`, `package::apps` and `package::container` run these.
+    let others = ["embedding.md", "app-add.md", "containers.md"];
     guides.retain(|page| !others.iter().any(|other| page.path.ends_with(other)));
     guides.sort_by(|one, other| one.path.cmp(&other.path));
     guides
