@@ -191,7 +191,7 @@ fn check_name_is_free(
         match others.find(|other| other.name == *name) {
             None => Ok(()),
             Some(other) => Err(Reason::NameTaken.status(format!(
-                "member {} already has the name {name}; choose another name, or remove that member first",
+                "member {} already has the name {name}; choose another name (`kvd join --name`), or remove that member first",
                 other.id
             ))),
         }
