@@ -232,6 +232,11 @@ async fn rotate_key(shop: State<Shop>, person: Person) -> Answer<String> {
 }
 
 async fn download_backup(shop: State<Shop>) -> Answer<Vec<u8>> {
+    // A backup has no last good settings, so the restored shop would not start.
+    if let Some(rejected) = shop.settings.status().rejected {
+        let error = rejected.error;
+        return Err(invalid(format!("correct the settings first: {error}")));
+    }
     let backups = shop.client.backups();
     let made = backups.create(None).await.map_err(unavailable)?.backup;
     let test_restore = backups.verify(made.member, &made.name, true);
