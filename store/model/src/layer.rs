@@ -209,11 +209,6 @@ mod tests {
             assert_eq!(rank(host, "web0"), None);
         }
     }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
 
     #[test]
     fn only_a_value_directly_below_the_prefix_makes_a_lock_key_an_address() {
