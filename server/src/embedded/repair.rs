@@ -10,7 +10,7 @@ use std::{
 use futures::future::BoxFuture;
 use holdfast_kernel::{
     dir::{
-        DirError, Maker, NodeDir, UnfinishedDir,
+        DirError, Maker, NodeDir, UnfinishedDir, refuse_nested,
         starts::{BackupId, Place},
     },
     listed::{
@@ -156,6 +156,7 @@ impl Embedded {
             }
             let restoring = tokio::task::spawn_blocking(move || {
                 let folder = || {
+                    refuse_nested(&options.dir)?;
                     UnfinishedDir::start_over(&options.dir, Maker::Restore)?;
                     Ok(options.dir.clone())
                 };

@@ -61,6 +61,7 @@ pub(crate) fn init_with_id(
     id: impl FnOnce(&[u8]) -> String,
     now: SystemTime,
 ) -> Result<NodeDir, InitError> {
+    holdfast_kernel::dir::refuse_nested(&options.dir)?;
     let unfinished = UnfinishedDir::begin(&options.dir, Maker::Init)?;
     let authority = CertificateAuthority::create_with_id(id, now)?;
     let name = options.name.clone();

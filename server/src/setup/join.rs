@@ -109,6 +109,7 @@ fn join_cluster(
     now: SystemTime,
 ) -> BoxFuture<'_, Result<NodeDir, JoinError>> {
     Box::pin(async move {
+        holdfast_kernel::dir::refuse_nested(&options.dir)?;
         let unfinished = UnfinishedDir::begin(&options.dir, Maker::Join)?;
         let token = &options.token;
         let advertise = options

@@ -21,7 +21,7 @@ use super::{
     data_mark, files, foreign, inspect,
     lock::DirLock,
     next_ca::NEXT,
-    node_key, read_configuration, refuse_nested,
+    node_key, read_configuration,
     starts::{BackupId, Starts},
 };
 use crate::identity::{CertificateAuthority, JoinToken, NodeKey, authority::to_pem};
@@ -78,7 +78,7 @@ impl UnfinishedDir {
                     cluster: configuration.cluster_name,
                 });
             }
-            Found::Nothing | Found::Unfinished(_) => refuse_nested(path)?,
+            Found::Nothing | Found::Unfinished(_) => {}
         }
         files::create_private_folder(path)?;
         let lock = DirLock::take(path)?;

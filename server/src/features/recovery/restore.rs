@@ -124,6 +124,7 @@ impl From<holdfast_disk::SnapshotError> for RestoreError {
 /// Verifies the backup, then creates the cluster CA, the node's folder and an operator context. Refuses a folder that
 /// already has a node.
 pub fn restore(options: &RestoreOptions, now: SystemTime) -> Result<Restored, RestoreError> {
+    holdfast_kernel::dir::refuse_nested(&options.dir)?;
     restore_into(options, None, || Ok(options.dir.clone()), now)
 }
 

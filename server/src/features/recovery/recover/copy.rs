@@ -15,7 +15,7 @@ use holdfast_seal::NodeKey;
 use super::{Examined, RecoverError, Recovered};
 use crate::{
     backup::Trust,
-    restore::{Holder, RestoreOptions, restore},
+    restore::{Holder, RestoreOptions, restore_into},
 };
 
 /// Gives the folder a new id, CA and keys. Blocks.
@@ -47,7 +47,9 @@ pub(super) fn separate(
         unlock,
     };
     let now = SystemTime::now();
-    let mut new = restore(&options, now).map_err(|error| RecoverError::Copy(Box::new(error)))?;
+    // Unlike any other new folder, this one lies inside that of a node, which it then replaces.
+    let restored = restore_into(&options, None, || Ok(options.dir.clone()), now);
+    let mut new = restored.map_err(|error| RecoverError::Copy(Box::new(error)))?;
     if let Some((old_caches, key)) = old_caches.zip(node_key::open(&new.dir, &options.unlock)?) {
         let transferred = old_caches.transfer_to(&caches(&new.dir, &key));
         transferred.map_err(files::failed("could not copy", &copy.dir.client_caches()))?;
