@@ -94,14 +94,17 @@ async fn secrets_are_refused_until_recovery_is_verified() {
         .put("db/password", b"hunter2".to_vec())
         .await
         .unwrap_err();
-    assert!(refused.to_string().contains("init-recovery"), "{refused}");
+    assert!(
+        refused.to_string().contains("create recovery shares"),
+        "{refused}"
+    );
     let shares = begin_keyring(&client).await;
     let refused = client
         .secrets()
         .put("db/password", b"hunter2".to_vec())
         .await
         .unwrap_err();
-    assert!(refused.to_string().contains("verify-recovery"), "{refused}");
+    assert!(refused.to_string().contains("verify them"), "{refused}");
     prove_shares(&client, shares).await;
     client
         .secrets()
