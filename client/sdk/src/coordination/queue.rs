@@ -3,11 +3,11 @@
 //! Invariants:
 //! 1. Each request has its own lease, which is revoked when the request is cancelled. That also removes it from the queue.
 //! 2. A server removes a request when the latest call for it ends. So a long wait sends its next call before the last one
-//!    ends, and trusts only the response to the latest one.
+//!    ends, trusts only the response to the latest one, and never repeats an earlier one.
 
 use std::{
     future::pending,
-    sync::atomic::{AtomicBool, Ordering},
+    sync::atomic::{AtomicBool, AtomicU64, Ordering},
     time::{Duration, Instant},
 };
 
@@ -61,11 +61,14 @@ impl Client {
     ) -> Result<Hold, LockError> {
         let lease = self.grant_lease(options.ttl).await?;
         let mut queued = QueuedRequest::new(lease, name, options.wait);
+        let calls = &AtomicU64::new(0);
         loop {
             let call = || {
                 let write = self.begin_write();
                 let message = message(queued.request(write.id().into()));
-                self.wait_at_server(queued.wait_call(self), write, message, &ask)
+                let number = calls.fetch_add(1, Ordering::Relaxed) + 1;
+                let is_latest = move || calls.load(Ordering::Relaxed) == number;
+                self.wait_at_server(queued.wait_call(self), write, message, &ask, is_latest)
             };
             let must_not_wait = T::ALWAYS_QUEUES && queued.wait == Some(Duration::ZERO);
             let response = tokio::select! {
@@ -108,11 +111,18 @@ impl Client {
         _write: InFlight,
         message: M,
         ask: &impl Rpc<M, T>,
+        is_latest: impl Fn() -> bool + Sync,
     ) -> Result<CallResponse<T>, Failure> {
         let asked = self.call(call, |attempt| {
             let request = attempt.request(message.clone());
-            let asked = ask(attempt, request);
-            async move { deadline_as_default(asked.await) }
+            let asked = is_latest().then(|| ask(attempt, request));
+            async move {
+                match asked {
+                    Some(asked) => deadline_as_default(asked.await),
+                    // Another attempt would take the place back, and give it up when it ends.
+                    None => Ok(Response::new(T::default())),
+                }
+            }
         });
         asked.await
     }
