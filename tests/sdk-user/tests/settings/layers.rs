@@ -113,3 +113,20 @@ async fn the_keys_of_an_earlier_variant_never_come_back() {
     to_cloud.await.unwrap();
     assert!(!has_token(&config));
 }
+
+#[tokio::test]
+async fn a_save_does_not_take_the_secret_that_another_node_needs() {
+    #[derive(Deserialize)]
+    #[serde(tag = "type")]
+    #[allow(dead_code, reason = "serde reads the fields")]
+    enum Login {
+        Off,
+        On { token: Secret<String> },
+    }
+    let store = store_with(json!({"type": "On", "type@node:n2": "On"}));
+    store.put_secret("token", "hunter2");
+    store.put_secret("token@node:n2", "hunter2");
+    let config = at::<Login>(&store, "n1");
+    let switched = edit(&config, |it| *it = json!({"type": "Off"}));
+    assert_refused(switched.await, "the node n2 has other values");
+}

@@ -110,7 +110,7 @@ impl<T: DeserializeOwned + Send + Sync> Follower<T> {
                         self.reject_override(&error);
                         return self.accept(loaded, now).await;
                     }
-                    self.accept_skipped(&now, &error, active.as_ref()).await;
+                    self.accept_skipped(&now, active.as_ref()).await;
                     self.cache.flush().await;
                     self.reject(now.view.revision(), error);
                 }
@@ -146,15 +146,10 @@ impl<T: DeserializeOwned + Send + Sync> Follower<T> {
 
     /// A replica that was behind gets several changes at once. If it rejects the last one, it takes the state with which other
     /// instances have kept running.
-    async fn accept_skipped(
-        &mut self,
-        now: &MirrorSnapshot,
-        error: &ConfigError,
-        active: Option<&Arc<Override>>,
-    ) {
+    async fn accept_skipped(&mut self, now: &MirrorSnapshot, active: Option<&Arc<Override>>) {
         let processed = *self.shared.processed.borrow();
         let skipped = processed + 1..now.view.changed();
-        if skipped.is_empty() || self.client.replica_caches().is_none() || self.is_known(error) {
+        if skipped.is_empty() || self.client.replica_caches().is_none() {
             return;
         }
         let (prefixes, reason) = (slice::from_ref(&self.loader.prefix), self.reason.as_deref());

@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// Fails if a place that accepts the stored keys would reject the draft. The secrets of other places are not revealed for this,
-/// so a place that needs one is passed over.
+/// so a state that needs one counts as accepted.
 pub(super) fn check<T: DeserializeOwned>(
     loader: &ConfigLoader<T>,
     stored: &Keys,
@@ -22,7 +22,9 @@ pub(super) fn check<T: DeserializeOwned>(
     let layers = BTreeSet::from_iter(names.map(|name| name.layer));
     let rejection = |keys: &Keys, place: &Place| {
         let checked = loader.check(place, &keys.view(), &keys.revealed(reveals));
-        checked.err()
+        checked
+            .err()
+            .filter(|error| !matches!(error, ConfigError::Secret { .. }))
     };
     let own_roles = loader.place.roles().iter();
     let own_roles = own_roles.fold(Place::default(), Place::role);
@@ -33,7 +35,7 @@ pub(super) fn check<T: DeserializeOwned>(
             _ => (own_roles.clone(), "the rest of the cluster".to_owned()),
         };
         match rejection(draft, &place) {
-            None | Some(ConfigError::Secret { .. }) => {}
+            None => {}
             Some(_) if rejection(stored, &place).is_some() => {}
             Some(error) => {
                 let message =
