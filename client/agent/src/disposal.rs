@@ -19,6 +19,7 @@ use crate::{
     agent::Agent,
     certificate::OTHER_VERSIONS,
     error::chain,
+    install,
     reconcile::discard_kept_files,
     settings::{CertificateSource, SetSettings, Settings},
     vault::KEY_CACHE,
@@ -47,12 +48,22 @@ async fn delete_keys(agent: &Agent, settings: &Settings) -> Result<(), String> {
         let folder = settings.state.join(KEY_CACHE);
         all.push(HeldKeys::open(&agent.client, Some(folder), None, &prefix, &prefix).await);
     }
+    let mut for_encryption = Vec::new();
     for (set, source) in certificates(settings) {
         let mirrors = &agent.supervisor.mirrors;
-        all.push(mirrors.held_keys(set.name.as_str(), &source.name).await);
+        let keys = mirrors.held_keys(set.name.as_str(), &source.name).await;
+        // Only the versions of an encryption certificate are held.
+        if keys.has_versions() {
+            for_encryption.push(set);
+        }
+        all.push(keys);
     }
     for keys in &mut all {
         keys.check_dispensable().await?;
+    }
+    // A service could encrypt with an installed version after its retirement.
+    for set in for_encryption {
+        install::remove(set).map_err(|error| chain(&error))?;
     }
     let deleted = delete_caches(agent, settings, all).await;
     deleted.map_err(|error| chain(&error))

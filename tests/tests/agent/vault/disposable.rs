@@ -37,11 +37,11 @@ async fn an_orderly_stop_deletes_the_cached_keys_and_withdraws() {
         served.agent.log()
     );
     assert_eq!(files(&served, "cache"), 0);
+    assert!(!served.agent.join("data/current").exists());
     operator.ok("transit rotate billing-data").await;
     retire(&operator).await;
 
     cluster.kill_all();
-    fs::remove_dir_all(served.agent.join("data")).unwrap();
     served.start().await;
     let caller = served.caller("billing");
     for (line, body) in [

@@ -33,6 +33,11 @@ impl HeldKeys {
         Ok(())
     }
 
+    /// Whether it holds any version.
+    pub fn has_versions(&self) -> bool {
+        !self.keys.load().is_empty()
+    }
+
     /// Deletes the file of the versions.
     pub async fn discard(self) -> Result<(), CacheError> {
         let cache = self.file.lock().await.cache.clone();
