@@ -35,7 +35,7 @@ pub(super) struct Survey {
     other: Option<String>,
     /// It has asked other members, and none has answered.
     pub(super) is_alone: bool,
-    /// A member says that this one was removed.
+    /// A member says that this one was removed, or has said so before and none answers now.
     pub(super) is_removed: bool,
 }
 
@@ -44,7 +44,9 @@ pub(super) async fn check(dir: &NodeDir, instance: &Instance) -> Result<Survey, 
         return Ok(Survey::default());
     }
     // A folder that was refused before also asks, so that the finding lasts as long as the attempts.
-    let survey = survey(dir, instance).await?;
+    let mut survey = survey(dir, instance).await?;
+    survey.is_removed |= survey.is_alone && dir.knows_removal();
+    dir.note_removal(survey.is_removed);
     let refusal = match &survey.other {
         Some(other) => Some(dir.mark_cloned(other)),
         None => dir.cloned(),

@@ -11,6 +11,7 @@ mod health;
 mod in_process;
 mod member_file;
 mod metric_help;
+mod own_keys;
 mod runtime;
 mod services;
 
@@ -49,7 +50,7 @@ use self::{
     runtime::NodeRuntime,
     services::Serving,
 };
-use crate::features::{self, backup, holders};
+use crate::features::{self, backup};
 
 pub use self::health::Health;
 
@@ -318,10 +319,8 @@ impl Node {
         };
         if let Some(caches) = node.caches.clone() {
             tokio::spawn(caches.run(node.client()));
-            node.tasks.spawn(holders::members::keep_current(
-                node.context.clone(),
-                node.client(),
-            ));
+            node.tasks
+                .spawn(own_keys::follow(node.context.clone(), node.client()));
         }
         Ok(node)
     }

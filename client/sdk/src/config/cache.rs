@@ -43,6 +43,7 @@ use parking_lot::Mutex;
 
 use self::lock::Lock;
 pub(crate) use self::{
+    file::create_folder_of,
     location::CacheLocation,
     replica::{Claim, EarlierStates, Gate, HolderShare, Reader, ReportShare},
     start::{ServerRequirements, StartError, StateSource},

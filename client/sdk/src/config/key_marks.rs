@@ -21,14 +21,15 @@ use holdfast_model::{key_life::member::naming_marks, lost_key::KeyId};
 use holdfast_proto::v1;
 use holdfast_seal::transit::digest;
 
-use super::cache::Gate;
+use super::cache::{Gate, create_folder_of};
 use crate::{Client, Key, Mirror, ReadError, guarded_fs, transport::attempt::Attempt};
 
 /// The marks of one named key or certificate. All handles of a client, or of an embedded replica, share them.
 #[derive(Clone)]
 pub struct KeyMarks {
     client: Client,
-    folder: Option<PathBuf>,
+    /// Each of them gets every mark.
+    folders: Vec<PathBuf>,
     prefix: String,
 }
 
@@ -43,12 +44,15 @@ pub(crate) struct Mark {
 }
 
 impl KeyMarks {
-    /// Without a folder, marks end with the process, unless the client is that of an embedded replica.
+    /// Without a folder, marks end with the process, unless the client is that of an embedded replica. Its marks are always
+    /// in the replica's folder too, because the node must know them also while the program has not opened the key.
     pub(crate) async fn open(client: &Client, folder: Option<PathBuf>, prefix: &str) -> Self {
-        let folder = folder.or_else(|| Some(client.replica_caches()?.keys_folder().to_owned()));
+        let of_replica = client
+            .replica_caches()
+            .map(|it| it.keys_folder().to_owned());
         let this = Self {
             client: client.with_timeout(TIMEOUT),
-            folder,
+            folders: of_replica.into_iter().chain(folder).collect(),
             prefix: prefix.to_owned(),
         };
         // It is repeated before a version is dropped.
@@ -62,25 +66,8 @@ impl KeyMarks {
             let mut marks = self.client.key_marks().lock().await;
             let mark = marks.entry(id.clone()).or_default();
             mark.reported = 0;
-            let Some(folder) = &self.folder else {
-                return Ok(());
-            };
-            // The next run of the node could end the mark, and then let the version be retired.
-            if gate_of(&self.client, folder).is_some_and(Gate::is_closed) {
-                return Err(io::Error::other(
-                    "the node has stopped; open the key again with the client of a running node",
-                ));
-            }
-            let file = folder.join(file_name(id, 0));
-            if !mark.files.contains(&file) {
-                on_disk(&self.client, &file, create).await.map_err(|error| {
-                let message = format!(
-                    "the cluster does not confirm {id}, and its use cannot be noted in {}: {error}; make that folder writable",
-                    folder.display()
-                );
-                io::Error::new(error.kind(), message)
-            })?;
-                mark.files.insert(file);
+            for folder in &self.folders {
+                mark.write(&self.client, folder, id).await?;
             }
             Ok(())
         })
@@ -113,12 +100,11 @@ impl KeyMarks {
 
     /// Takes in the marks in the folder, which another process may have set.
     pub(crate) async fn load(&self) -> io::Result<()> {
-        let Some(folder) = &self.folder else {
-            return Ok(());
-        };
-        let mut marks = self.client.key_marks().lock().await;
-        let files = on_disk(&self.client, folder, list).await?;
-        take_in(&mut marks, &self.prefix, &files);
+        for folder in &self.folders {
+            let mut marks = self.client.key_marks().lock().await;
+            let files = on_disk(&self.client, folder, list).await?;
+            take_in(&mut marks, &self.prefix, &files);
+        }
         Ok(())
     }
 
@@ -155,8 +141,39 @@ impl KeyMarks {
     }
 }
 
-/// If the disk fails here, the next start reports the use again.
 impl Mark {
+    async fn write(&mut self, client: &Client, folder: &Path, id: &KeyId) -> io::Result<()> {
+        let gate = gate_of(client, folder);
+        // The next run of the node could end the mark, and then let the version be retired.
+        if gate.is_some_and(Gate::is_closed) {
+            return Err(io::Error::other(
+                "the node has stopped; open the key again with the client of a running node",
+            ));
+        }
+        let file = folder.join(file_name(id, 0));
+        if self.files.contains(&file) {
+            return Ok(());
+        }
+        // A handle with a folder of its own has not created that of the replica.
+        let creates_folder = gate.is_some();
+        let writing = on_disk(client, &file, move |file| {
+            if creates_folder {
+                create_folder_of(file)?;
+            }
+            create(file)
+        });
+        writing.await.map_err(|error| {
+            let message = format!(
+                "the cluster does not confirm {id}, and its use cannot be noted in {}: {error}; make that folder writable",
+                folder.display()
+            );
+            io::Error::new(error.kind(), message)
+        })?;
+        self.files.insert(file);
+        Ok(())
+    }
+
+    /// If the disk fails here or in [`Self::remove_files`], the next start reports the use again.
     async fn note_report(&mut self, client: &Client, id: &KeyId, reported: u64) {
         self.reported = reported;
         for old in std::mem::take(&mut self.files) {

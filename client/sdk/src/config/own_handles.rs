@@ -57,6 +57,12 @@ impl OwnHandles {
         }
     }
 
+    /// Whether an open handle reports on the key with this prefix.
+    pub fn reports_on(&self, prefix: &[u8]) -> bool {
+        let caches = self.client.replica_caches();
+        caches.is_some_and(|it| it.holder_reports().has_open(prefix))
+    }
+
     /// Whether the program has given this name to a handle. Earlier releases have reported with it.
     pub fn has_instance(&self, instance: &str) -> bool {
         let caches = self.client.replica_caches();

@@ -16,7 +16,8 @@
 //! client-caches/      last good states and held keys of the embedded client
 //! data/               node (whose data this is), started, fenced (with the reason, if the node is fenced), members
 //!                     (their last addresses), cloned (if it was refused as a clone), and the store's log/, archive/, past/.
-//!                     After a recovery also generation, and before-REVISION/ or superseded; after a fork also forked
+//!                     After a recovery also generation, and before-REVISION/ or superseded; after a fork also forked;
+//!                     after a removal also removed
 //! ```
 //!
 //! Not here: the files of the store (`holdfast-disk`), of the audit log and of backups.
@@ -250,6 +251,26 @@ impl NodeDir {
         }
     }
 
+    /// Whether the node has learned of its removal.
+    #[doc(hidden)]
+    pub fn knows_removal(&self) -> bool {
+        self.data().join(REMOVED).exists()
+    }
+
+    /// Stores that for a start at which no peer answers. The node also works without it.
+    #[doc(hidden)]
+    pub fn note_removal(&self, is_removed: bool) {
+        let path = self.data().join(REMOVED);
+        let noted = match (is_removed, self.knows_removal()) {
+            (true, false) => files::write_atomically(&path, b"", files::Mode::Private),
+            (false, true) => files::remove(&path),
+            _ => Ok(()),
+        };
+        if let Err(error) = noted {
+            tracing::warn!(%error, "could not store whether this node was removed");
+        }
+    }
+
     /// Records that the node's state diverged, so that it does not start again.
     pub fn mark_fenced(&self, why: &str) -> Result<(), DirError> {
         let path = self.data().join(FENCED);
@@ -403,6 +424,7 @@ const STARTED: &str = "started";
 const AWAITS_MAJORITY: &str = "awaits-majority";
 const FORKED: &str = "forked";
 const FENCED: &str = "fenced";
+const REMOVED: &str = "removed";
 
 #[cfg(test)]
 mod tests;

@@ -189,6 +189,7 @@ fn next_step(wanted: &[DesiredMember], now: &ReplicaStatus) -> Option<Step> {
 pub(crate) fn note_removal(context: &NodeContext) {
     if context.fence.raise(REMOVED) {
         tracing::warn!("{REMOVED}");
+        context.dir.note_removal(true);
         context.fence.removed.cancel();
     }
 }

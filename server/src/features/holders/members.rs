@@ -3,7 +3,7 @@
 //! Invariants:
 //! 1. While a member runs, its node keeps its reports current.
 //! 2. Its reports end with its membership. They are in the state's hash, so a task ends them, and `apply` knows nothing of this.
-//! 3. A report that may be that of a present member ends only when that member has replaced it.
+//! 3. A report that may be that of a present member ends only when that member has replaced it, or its key is gone.
 
 use std::{
     collections::BTreeSet,
@@ -11,38 +11,16 @@ use std::{
     time::{Duration, Instant},
 };
 
-use holdfast_client::{Client, last_good::OwnHandles};
 use holdfast_core::{ReportKey, State, StoredReport};
 use holdfast_kernel::{admission::Body, context::NodeContext, tasks::Rounds};
 use holdfast_model::{
+    certificate::CertificatePart,
     key_life::member::{KeyUse, member_in},
     report::ItemKind,
 };
 use holdfast_proto::v1::FleetState;
 
 use crate::features::{certificates::stored, fleet};
-
-/// Keeps the reports of this member current, with the client of its replica. Runs until the node stops.
-pub(crate) async fn keep_current(context: Arc<NodeContext>, client: Client) {
-    let mut rounds = Rounds::new(&context, POLL_INTERVAL);
-    let mut handles = OwnHandles::new(client);
-    let name = context.name.as_str();
-    let keeping = async {
-        loop {
-            rounds.next().await;
-            if context.fence.reason().is_some() {
-                return;
-            }
-            let (uses, replaced) = {
-                let state = context.replica.store().view();
-                (uses(&state, name), replaced(&state, name, &handles))
-            };
-            handles.keep(&uses).await;
-            forget(&context, &replaced).await;
-        }
-    };
-    context.closing.run_until_cancelled(keeping).await;
-}
 
 /// On the leader, ends the reports of removed members. Runs until the node stops.
 pub(super) async fn forget_removed(context: Arc<NodeContext>) {
@@ -60,20 +38,51 @@ pub(super) async fn forget_removed(context: Arc<NodeContext>) {
 }
 
 /// What the cluster knows that a member does with keys, also from an earlier release or an earlier member of that name.
-fn uses(state: &State, member: &str) -> BTreeSet<KeyUse> {
+pub(crate) fn uses(state: &State, member: &str) -> BTreeSet<KeyUse> {
     embedded(state)
         .filter(|(key, _)| member_in(&key.instance) == member)
         .filter_map(|(key, stored)| key_use(state, key, stored))
+        .filter(|key| exists(state, key))
         .collect()
 }
 
+/// The member's reports on keys that no longer exist, unless the program still has them open.
+pub(crate) fn of_gone_keys(
+    state: &State,
+    member: &str,
+    is_open: impl Fn(&[u8]) -> bool,
+) -> Vec<ReportKey> {
+    let is_gone =
+        |key: &ReportKey| KeyUse::of_prefix(&key.prefix).is_some_and(|it| !exists(state, &it));
+    embedded(state)
+        .map(|(key, _)| key)
+        .filter(|key| *key.instance == *member && key.set.is_empty())
+        .filter(|key| is_gone(key) && !is_open(&key.prefix))
+        .cloned()
+        .collect()
+}
+
+fn exists(state: &State, key: &KeyUse) -> bool {
+    match key {
+        KeyUse::Named(name) => state.range(&name.range()).next().is_some(),
+        KeyUse::Encrypts(name) | KeyUse::Decrypts(name) => {
+            let key = name.key(CertificatePart::Certificate);
+            state.get(key.as_bytes()).is_some()
+        }
+    }
+}
+
 /// The reports of an earlier release on keys on which the member now reports with its name alone.
-fn replaced(state: &State, member: &str, handles: &OwnHandles) -> Vec<ReportKey> {
+pub(crate) fn replaced(
+    state: &State,
+    member: &str,
+    is_own_instance: impl Fn(&str) -> bool,
+) -> Vec<ReportKey> {
     let is_earlier = |key: &ReportKey, stored: &StoredReport| match member_in(&key.instance) {
         name if name == member => *key.instance != *member,
         name if is_present(state, name) => false,
         // The program has chosen the name, and may still use it on members that are not upgraded.
-        _ => handles.has_instance(&key.instance) && stored.is_stale(state.clock()),
+        _ => is_own_instance(&key.instance) && stored.is_stale(state.clock()),
     };
     let has_successor = |key: &ReportKey| {
         let successor = ReportKey {
@@ -127,7 +136,7 @@ fn is_present(state: &State, name: &str) -> bool {
 }
 
 /// After a failure, the next round tries again.
-async fn forget(context: &NodeContext, reports: &[ReportKey]) {
+pub(crate) async fn forget(context: &NodeContext, reports: &[ReportKey]) {
     if reports.is_empty() {
         return;
     }

@@ -58,8 +58,8 @@ pub fn naming_marks<'a>(why: &str, marked: impl IntoIterator<Item = &'a KeyId>) 
         return why.to_owned();
     }
     format!(
-        "{why}. Without a majority, this replica has encrypted with {}; keep its folder until you know that the cluster or a \
-         backup has what that data needs",
+        "{why}. But keep its folder until you know that the cluster or a backup has {}, with which this replica has encrypted \
+         without a majority",
         marked.join(" and ")
     )
 }

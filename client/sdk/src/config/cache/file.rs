@@ -60,7 +60,7 @@ pub(super) fn denial_path(cache: &Path) -> PathBuf {
     cache.with_extension("denied")
 }
 
-pub(super) fn create_folder_of(cache: &Path) -> io::Result<()> {
+pub(crate) fn create_folder_of(cache: &Path) -> io::Result<()> {
     cache
         .parent()
         .map_or(Ok(()), |folder| guarded_fs::create_dir_all(folder, 0o700))

@@ -55,3 +55,29 @@ async fn a_member_holds_a_certificate_until_it_is_removed() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn the_reports_on_a_destroyed_certificate_end_with_its_last_handle() {
+    let site = Site::new(1);
+    let [node]: [Node; 1] = run(&site).await;
+    let name: CertificateName = "mail".parse().unwrap();
+    let client = node.client().with_timeout(TIMEOUT);
+    let certificates = client.certificates();
+    let request = IssueCertificate {
+        purpose: Some(CertificatePurpose::Encryption),
+        algorithm: Some("p256".parse().unwrap()),
+        ..IssueCertificate::default()
+    };
+    certificates.issue(&name, request).await.unwrap();
+    let encryptor = certificates.live_encryptor(name.clone()).open().await;
+    let decryptor = certificates.decryptor(name.clone(), "test").open().await;
+    let reports = async || client.fleet().list(name.prefix()).await.unwrap().entries;
+    assert_eq!(reports().await.len(), 2);
+
+    certificates.destroy(&name, "").await.unwrap();
+    drop((encryptor.unwrap(), decryptor.unwrap()));
+    until("the end of its reports", async || {
+        reports().await.is_empty()
+    })
+    .await;
+}

@@ -6,7 +6,7 @@ use holdfast_server::{
 };
 
 use super::{
-    holders, name, open, replica, report_as_earlier_release, retire, run, transit, version,
+    holders, loader, name, open, replica, report_as_earlier_release, retire, run, transit, version,
     with_key,
 };
 use crate::site::{SECRET, Site, TIMEOUT, in_time, recover, refusal, start, until};
@@ -89,7 +89,7 @@ async fn a_restored_member_with_the_same_name_takes_over_the_reports() {
 
 #[tokio::test]
 async fn a_replica_that_learns_of_its_removal_names_its_marked_version() {
-    for learns_at_start in [true, false] {
+    for (learns_at_start, has_own_cache) in [(true, true), (false, false)] {
         let site = Site::new(3);
         let [first, second, third] = with_key(&site).await;
         drop(open(&third).await);
@@ -100,9 +100,13 @@ async fn a_replica_that_learns_of_its_removal_names_its_marked_version() {
         drop((first, second));
 
         let alone = start(replica(&site, 2)).await;
-        let key = open(&alone).await;
+        let mut loader = loader(&alone);
+        if has_own_cache {
+            loader = loader.cache(site.dir(2).with_file_name("own"));
+        }
+        let key = loader.open().await.unwrap();
         assert_eq!(version(&key).await, 1);
-        let messages = if learns_at_start {
+        let mut messages = if learns_at_start {
             drop(alone);
             let _others: [Node; 2] = run(&site).await;
             vec![refusal(replica(&site, 2)).await]
@@ -110,8 +114,11 @@ async fn a_replica_that_learns_of_its_removal_names_its_marked_version() {
             let _others: [Node; 2] = run(&site).await;
             let stopped = in_time(alone.wait()).await;
             let refused = key.encrypt(b"late", b"").await.unwrap_err();
+            drop(alone);
             vec![stopped.why, refused.to_string()]
         };
+        // It still knows while no other replica answers.
+        messages.push(refusal(replica(&site, 2)).await);
         for why in messages {
             assert!(why.contains("was removed"), "{why}");
             assert!(why.contains("version 1 of the key data"), "{why}");

@@ -58,6 +58,11 @@ impl HolderReports {
         self.0.lock().instances.contains(instance)
     }
 
+    pub(crate) fn has_open(&self, prefix: &[u8]) -> bool {
+        let state = self.0.lock();
+        state.open.values().any(|it| it.subject.prefix() == prefix)
+    }
+
     /// Stops repeating the reports that no handle keeps current, once the cluster has them.
     pub(crate) fn drop_unused(&self) {
         let state = self.0.lock();
