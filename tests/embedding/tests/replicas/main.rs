@@ -16,6 +16,7 @@ mod messages;
 mod one_cluster;
 mod openssl;
 mod panics;
+mod process;
 mod product;
 mod releases;
 mod restore;

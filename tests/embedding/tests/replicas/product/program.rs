@@ -3,9 +3,7 @@
 mod job;
 mod key;
 
-use std::{
-    collections::BTreeSet, error::Error, fmt::Debug, io, process, sync::Arc, thread, time::Duration,
-};
+use std::{collections::BTreeSet, error::Error, fmt::Debug, sync::Arc, time::Duration};
 
 use holdfast_server::{
     Embedded,
@@ -23,20 +21,19 @@ use tokio::{net::TcpListener, sync::mpsc, task::JoinSet};
 
 use self::key::RowKey;
 use super::{
-    protocol::{Arguments, Event, Input, MARK, Output, Reply, Request, Revisions, Running},
+    protocol::{Arguments, Event, Input, Output, Reply, Request, Revisions, Running},
     settings::{self, Newer, Older, PREFIX, Settings, Version},
 };
 use crate::{
     openssl,
+    process::{read_inputs, send, start_log},
     site::{OTHER_SECRET, RECOVERY_SECRET, SECRET, TIMEOUT},
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "child: of the histories of a product"]
 async fn run_product() {
-    let filter = std::env::var("RUST_LOG").unwrap_or_else(|_| "holdfast=info".to_owned());
-    let log = tracing_subscriber::fmt().with_env_filter(filter);
-    log.with_ansi(false).with_writer(io::stderr).init();
+    start_log();
     let mut inputs = read_inputs();
     let Some(Input {
         id,
@@ -282,22 +279,6 @@ fn write_error(error: WriteError) -> Reply {
 
 fn fault(error: impl Debug) -> Reply {
     Reply::Fault(format!("{error:?}"))
-}
-
-/// Ends the process when the test has ended.
-fn read_inputs() -> mpsc::UnboundedReceiver<Input> {
-    let (sender, receiver) = mpsc::unbounded_channel();
-    thread::spawn(move || {
-        for line in io::stdin().lines().map_while(Result::ok) {
-            drop(sender.send(serde_json::from_str(&line).unwrap()));
-        }
-        process::exit(0);
-    });
-    receiver
-}
-
-fn send(output: &Output) {
-    println!("{MARK}{}", serde_json::to_string(output).unwrap());
 }
 
 const WEB: &str = "web";

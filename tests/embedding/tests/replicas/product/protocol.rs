@@ -7,9 +7,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
 use super::settings::Version;
+use crate::process;
 
-/// Begins each [`Output`], because the test runner writes to the same pipe.
-pub(super) const MARK: &str = "product: ";
+pub(super) type Input = process::Input<Request>;
+pub(super) type Output = process::Output<Reply, Event>;
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Arguments {
@@ -20,12 +21,6 @@ pub(super) struct Arguments {
     pub(super) has_passphrase: bool,
     pub(super) version: Version,
     pub(super) replaces: bool,
-}
-
-#[derive(Serialize, Deserialize)]
-pub(super) struct Input {
-    pub(super) id: u64,
-    pub(super) request: Request,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -66,12 +61,6 @@ pub(super) enum KeyRequest {
     Rotate,
     /// Retires all versions before this one.
     RetireBefore(u32),
-}
-
-#[derive(Serialize, Deserialize)]
-pub(super) enum Output {
-    Reply(u64, Reply),
-    Event(Event),
 }
 
 #[derive(Serialize, Deserialize)]

@@ -1,6 +1,6 @@
 //! The three machines of one history, from their first start to the final checks.
 
-use std::{collections::BTreeSet, fs, path::PathBuf, sync::mpsc, thread, time::SystemTime};
+use std::{collections::BTreeSet, path::PathBuf, sync::mpsc, thread, time::SystemTime};
 
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
@@ -18,6 +18,7 @@ use super::{
 };
 use crate::{
     openssl,
+    process::print_end_of_log,
     site::{Site, free_address, until},
 };
 
@@ -264,10 +265,7 @@ impl World {
 impl Drop for World {
     fn drop(&mut self) {
         for machine in self.machines.iter().filter(|_| thread::panicking()) {
-            let log = fs::read_to_string(&machine.log).unwrap_or_default();
-            let lines: Vec<_> = log.lines().collect();
-            let last = &lines[lines.len().saturating_sub(LOG_LINES)..];
-            println!("the end of {}:\n{}", machine.log.display(), last.join("\n"));
+            print_end_of_log(&machine.log);
         }
     }
 }
@@ -275,5 +273,3 @@ impl Drop for World {
 pub(super) fn others(index: usize) -> [usize; 2] {
     [(index + 1) % 3, (index + 2) % 3]
 }
-
-const LOG_LINES: usize = 60;
