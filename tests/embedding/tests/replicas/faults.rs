@@ -16,7 +16,10 @@ use crate::site::{RECOVERY_SECRET, Site, free_address, until};
 #[tokio::test]
 #[ignore = "nightly: many histories with real replicas"]
 async fn two_replicas_are_never_ready_in_different_clusters() {
-    let first = std::env::var("HOLDFAST_SEED").map_or(0, |seed| seed.parse().unwrap());
+    let first: u64 = std::env::var("HOLDFAST_SEED").map_or_else(
+        |_| rand::random::<u32>().into(),
+        |seed| seed.parse().unwrap(),
+    );
     for seed in first..first + 24 {
         println!("HOLDFAST_SEED={seed}");
         run_history(seed).await;
