@@ -2,10 +2,10 @@
 //!
 //! `/proc/net/tcp` has the inode of the socket with a pair of ports, and `/proc/PID/fd` the processes that have
 //! it open. Both are readable without root for processes of the same user.
+//!
+//! `tests/embedding` includes this file, so it uses only the standard library.
 
-use std::{collections::HashMap, fs, time::Instant};
-
-use parking_lot::Mutex;
+use std::{collections::HashMap, fs, sync::Mutex, time::Instant};
 
 /// The sockets of this machine. Reading them takes tens of milliseconds after thousands of connections, so
 /// connections that arrive together share one reading.
@@ -43,7 +43,7 @@ impl Sockets {
 
     /// Uses a reading that began after `since`.
     fn inode(&self, ports: Ports, since: Instant) -> Option<String> {
-        let mut table = self.0.lock();
+        let mut table = self.0.lock().ok()?;
         if table.read_at.is_none_or(|read_at| read_at < since) {
             table.read_at = Some(Instant::now());
             table.inodes = inodes(&fs::read_to_string("/proc/net/tcp").ok()?);
