@@ -11,7 +11,7 @@ services:
         cd /var/lib/kvagent
         [ ! -d identity ] || exit 0
         kvctl status --wait healthy --timeout 5m
-        kvctl get shop/password >/dev/null 2>&1 || kvctl secret generate shop/password
+        kvctl list shop/ | grep -q '^shop/password ' || kvctl secret generate shop/password
         kvctl role set shop --allow read,reveal:shop/
         rm -rf new
         kvctl identity issue shop --role shop --out new
