@@ -83,7 +83,7 @@ fn old_builds(slots: &Slots, names: &[SlotName]) -> BTreeSet<(u64, u64)> {
 }
 
 fn unused_minutes(slots: &Slots, name: SlotName) -> u32 {
-    let text = guarded_fs::open(&counter(slots, name)).and_then(std::io::read_to_string);
+    let text = guarded_fs::open(counter(slots, name)).and_then(std::io::read_to_string);
     text.ok().and_then(|text| text.parse().ok()).unwrap_or(0)
 }
 
