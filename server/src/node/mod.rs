@@ -50,7 +50,10 @@ use self::{
     runtime::NodeRuntime,
     services::Serving,
 };
-use crate::features::{self, backup};
+use crate::{
+    features::{self, backup},
+    setup::client_caches,
+};
 
 pub use self::health::Health;
 
@@ -192,9 +195,7 @@ impl Node {
         let audit_settings = audit::Settings::load(dir.path())?;
         let generation = Generation::new(dir.generation()?);
         let instance = Instance::new(tls.clone(), generation.revision());
-        let caches = keys
-            .node()
-            .map(|key| ReplicaCaches::new(&dir.client_caches(), key.cache_key()));
+        let caches = keys.node().map(|key| client_caches::open(&dir, key));
         if let Some(caches) = &caches {
             caches.load_marks().await;
         }

@@ -2,20 +2,19 @@
 //!
 //! A new generation would not do: clients would carry it to the original cluster, and stop that for good.
 
-use std::{fs::File, sync::Arc, time::SystemTime};
+use std::{fs::File, time::SystemTime};
 
-use holdfast_client::last_good::ReplicaCaches;
 use holdfast_disk::SnapshotJob;
 use holdfast_kernel::dir::{
     NodeDir, files, node_key,
     starts::{Place, RecoverCalls},
 };
-use holdfast_seal::NodeKey;
 
 use super::{Examined, RecoverError, Recovered};
 use crate::{
     backup::Trust,
     restore::{Holder, RestoreOptions, restore_into},
+    setup::client_caches,
 };
 
 /// Gives the folder a new id, CA and keys. Blocks.
@@ -32,7 +31,9 @@ pub(super) fn separate(
     let mut moved = old.clone();
     moved.move_to(&place.advertise, Some(&place.listen));
     let old_key = node_key::open(&copy.dir, &unlock)?;
-    let old_caches = old_key.as_ref().map(|key| caches(&copy.dir, key));
+    let old_caches = old_key
+        .as_ref()
+        .map(|key| client_caches::open(&copy.dir, key));
     let options = RestoreOptions {
         from: backup,
         dir: copy.workspace.path().join("node"),
@@ -51,7 +52,7 @@ pub(super) fn separate(
     let restored = restore_into(&options, None, || Ok(options.dir.clone()), now);
     let mut new = restored.map_err(|error| RecoverError::Copy(Box::new(error)))?;
     if let Some((old_caches, key)) = old_caches.zip(node_key::open(&new.dir, &options.unlock)?) {
-        let transferred = old_caches.transfer_to(&caches(&new.dir, &key));
+        let transferred = old_caches.transfer_to(&client_caches::open(&new.dir, &key));
         transferred.map_err(files::failed("could not copy", &copy.dir.client_caches()))?;
     }
     new.dir.unlock_with(options.unlock);
@@ -66,10 +67,6 @@ pub(super) fn separate(
         revision: new.revision,
         leases_from: now,
     })
-}
-
-fn caches(dir: &NodeDir, key: &NodeKey) -> Arc<ReplicaCaches> {
-    ReplicaCaches::new(&dir.client_caches(), key.cache_key())
 }
 
 /// Returns the folder if its node would contact nobody: it is the only member, and has replaced none by a recovery.
