@@ -34,8 +34,8 @@ pub use self::{
     overrides::{Override, OverrideError, OverrideFormat, OverrideTerms},
     rollout::{NewRollout, RolloutError, RolloutsClient},
     typed::{
-        Chosen, ConfigLayers, ConfigRead, ConfigStatus, Explanation, FieldError, Form, InvalidKey,
-        LayerEntry, Rejected, SaveError, Saved,
+        Chosen, ConfigLayers, ConfigRead, ConfigStatus, Explanation, FieldError, InvalidKey,
+        LayerEntry, Rejected, Saved,
     },
     values::TypedReadError,
 };

@@ -8,11 +8,11 @@ use std::{collections::BTreeSet, error::Error, fmt::Debug, sync::Arc, time::Dura
 use holdfast_server::{
     Embedded,
     client::{
-        Client, Config, ConfigError, PutOptions, RangeOptions, ReadError, Revision, Value,
-        WriteError,
+        Client, Config, ConfigError, PutOptions, RangeOptions, ReadError, Revision, SaveError,
+        Value, WriteError,
         admin::ReportState,
         certificates::{IssueCertificate, KeyedCertificate, TlsCertificate},
-        config::{SaveError, Saved},
+        config::Saved,
         kv::HistoryOptions,
     },
 };
