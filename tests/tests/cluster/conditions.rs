@@ -195,8 +195,8 @@ async fn slow_links_and_frequent_elections_are_reported() {
     }
     assert_eq!(find(&client, "elections-frequent").await, None);
 
-    // One more than needed, because a frozen node may miss an election.
-    for _ in 0..6 {
+    // A frozen node may miss its election. Two of three nodes see each of these, so one sees at least five.
+    for _ in 0..7 {
         let leader = cluster.leader(&client).await.unwrap();
         cluster.freeze(leader);
         let other = cluster.client_of((leader + 1) % 3).unwrap();
