@@ -15,12 +15,7 @@ async fn a_member_holds_a_certificate_until_it_is_removed() {
     let name: CertificateName = "mail".parse().unwrap();
     let client = first.client().with_timeout(TIMEOUT);
     let certificates = client.certificates();
-    let request = IssueCertificate {
-        purpose: Some(CertificatePurpose::Encryption),
-        algorithm: Some("p256".parse().unwrap()),
-        ..IssueCertificate::default()
-    };
-    certificates.issue(&name, request).await.unwrap();
+    certificates.issue(&name, for_encryption()).await.unwrap();
     let own = third.client().with_timeout(TIMEOUT).certificates();
     own.live_encryptor(name.clone()).open().await.unwrap();
     own.decryptor(name.clone(), "test").open().await.unwrap();
@@ -63,12 +58,7 @@ async fn the_reports_on_a_destroyed_certificate_end_with_its_last_handle() {
     let name: CertificateName = "mail".parse().unwrap();
     let client = node.client().with_timeout(TIMEOUT);
     let certificates = client.certificates();
-    let request = IssueCertificate {
-        purpose: Some(CertificatePurpose::Encryption),
-        algorithm: Some("p256".parse().unwrap()),
-        ..IssueCertificate::default()
-    };
-    certificates.issue(&name, request).await.unwrap();
+    certificates.issue(&name, for_encryption()).await.unwrap();
     let encryptor = certificates.live_encryptor(name.clone()).open().await;
     let decryptor = certificates.decryptor(name.clone(), "test").open().await;
     let reports = async || client.fleet().list(name.prefix()).await.unwrap().entries;
@@ -80,4 +70,12 @@ async fn the_reports_on_a_destroyed_certificate_end_with_its_last_handle() {
         reports().await.is_empty()
     })
     .await;
+}
+
+fn for_encryption() -> IssueCertificate {
+    IssueCertificate {
+        purpose: Some(CertificatePurpose::Encryption),
+        algorithm: Some("p256".parse().unwrap()),
+        ..IssueCertificate::default()
+    }
 }
