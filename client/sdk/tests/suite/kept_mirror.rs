@@ -17,6 +17,8 @@ use crate::{
 };
 
 const TIMEOUT: Duration = Duration::from_secs(15);
+/// The cache records its time in whole milliseconds.
+const ROUNDING: Duration = Duration::from_millis(2);
 
 fn builder(client: &Client, folder: &Path) -> KeptMirrorBuilder {
     client
@@ -63,6 +65,20 @@ fn file(folder: &Path, extension: &str) -> PathBuf {
     files
         .find(|path| path.extension().is_some_and(|found| found == extension))
         .unwrap()
+}
+
+/// The age with which a start from this cache would begin. It reads a copy, since the cache is in use.
+async fn recorded_age(client: &Client, folder: &Path) -> Option<Duration> {
+    let copy = tempfile::tempdir().unwrap();
+    for file in fs::read_dir(folder).unwrap().flatten() {
+        // Files come and go meanwhile.
+        fs::copy(file.path(), copy.path().join(file.file_name())).ok()?;
+    }
+    let max_age = Duration::MAX;
+    let from_cache = builder(client, copy.path()).start(StartPolicy::CacheThenServer { max_age });
+    let kept = from_cache.reveal("files").open().await.ok()?;
+    let age = kept.mirror().age();
+    (!kept.mirror().is_confirmed()).then_some(age)
 }
 
 fn kill(cluster: &mut Cluster) {
@@ -138,15 +154,15 @@ async fn a_mirror_starts_from_the_cache_and_catches_up() {
 async fn a_confirmed_state_updates_the_age_in_the_cache() {
     let mut cluster = Cluster::start(1);
     let (client, folder) = cached_then_offline(&mut cluster).await;
-    let began = Instant::now();
     let kept = revealing(&client, folder.path()).await.unwrap();
-    wait_until("the age has grown", async || {
-        kept.mirror().age() > Duration::from_secs(2)
-    })
-    .await;
+    assert!(!kept.mirror().is_confirmed());
+
     restart(&mut cluster);
-    wait_until("the cache is written again", async || {
-        kept.cache_status().revision > 0
+    let restarted = Instant::now();
+    // The state may be written before it is confirmed, so only the recorded age shows that the cache has both.
+    wait_until("the cache records a confirmation", async || {
+        let age = recorded_age(&client, folder.path()).await;
+        age.is_some_and(|age| age + ROUNDING < restarted.elapsed())
     })
     .await;
     drop(kept);
@@ -154,7 +170,7 @@ async fn a_confirmed_state_updates_the_age_in_the_cache() {
     let kept = revealing(&client, folder.path()).await.unwrap();
     assert_eq!(kept.mirror().origin(), Origin::Disk);
     let age = kept.mirror().age();
-    assert!(age < began.elapsed() - Duration::from_secs(1), "{age:?}");
+    assert!(age < restarted.elapsed(), "{age:?}");
 }
 
 #[tokio::test]
