@@ -160,6 +160,14 @@ impl TryFrom<&str> for Key {
     }
 }
 
+impl TryFrom<&&str> for Key {
+    type Error = KeyError;
+
+    fn try_from(text: &&str) -> Result<Self, KeyError> {
+        Self::try_from(*text)
+    }
+}
+
 impl TryFrom<String> for Key {
     type Error = KeyError;
 
@@ -351,6 +359,13 @@ impl KeyRange {
 impl From<&str> for KeyRange {
     fn from(prefix: &str) -> Self {
         Self::prefix(prefix.to_owned())
+    }
+}
+
+/// All keys that begin with the text.
+impl From<&&str> for KeyRange {
+    fn from(prefix: &&str) -> Self {
+        Self::from(*prefix)
     }
 }
 

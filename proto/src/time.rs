@@ -1,6 +1,13 @@
 //! Cluster time, which leaders stamp into commands.
 
-/// Milliseconds since 1970-01-01 UTC. A later revision has an earlier time only after a correction of cluster time.
+use std::fmt;
+
+use serde::{Serialize, Serializer};
+
+/// A point in cluster time, in milliseconds since 1970-01-01 UTC.
+///
+/// A later revision has an earlier time only after a correction of cluster time. A timestamp is displayed and serialized
+/// as RFC 3339 text in UTC, such as `2023-11-14T22:13:20.123Z`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Timestamp(u64);
 
@@ -18,5 +25,22 @@ impl Timestamp {
     /// Milliseconds since `earlier`, or 0 if `earlier` is later.
     pub fn millis_since(self, earlier: Self) -> u64 {
         self.0.saturating_sub(earlier.0)
+    }
+}
+
+impl fmt::Display for Timestamp {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let millis = i64::try_from(self.0).unwrap_or(i64::MAX);
+        match jiff::Timestamp::from_millisecond(millis) {
+            Ok(time) => f.pad(&format!("{time:.3}")),
+            // RFC 3339 ends with the year 9999.
+            Err(_) => f.pad(&format!("{} ms", self.0)),
+        }
+    }
+}
+
+impl Serialize for Timestamp {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
     }
 }

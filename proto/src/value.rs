@@ -358,6 +358,13 @@ impl From<Bytes> for Value {
     }
 }
 
+/// A JSON value becomes one [`Value::Json`], also if it is only a number or a string.
+impl From<serde_json::Value> for Value {
+    fn from(json: serde_json::Value) -> Self {
+        Self::Json(json.to_string())
+    }
+}
+
 /// The canonical text, as `kvctl -o raw` prints it. `Debug` never shows the content.
 ///
 /// Bytes that are not text are escaped, lists have one item per line, and secrets are `(secret)`.

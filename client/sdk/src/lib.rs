@@ -171,6 +171,11 @@ pub use kv::{
 };
 pub use options::{ClientOptions, Expected, PutOptions, RangeOptions};
 pub use reason::Reason;
+/// The version of rustls whose traits the [`certificates`] implement.
+///
+/// It speaks TLS 1.3. For TLS 1.2, also depend on rustls yourself, with its default features.
+#[doc(no_inline)]
+pub use rustls;
 
 // Programs may name the items of `admin` without their module.
 #[cfg(feature = "identities")]

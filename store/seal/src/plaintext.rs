@@ -149,6 +149,13 @@ impl From<&str> for Secret {
     }
 }
 
+/// Moves the text into the new secret, so no copy is left.
+impl From<Secret<String>> for Secret {
+    fn from(mut text: Secret<String>) -> Self {
+        Self::from(std::mem::take(&mut *text.0)).with_type(text.1)
+    }
+}
+
 impl From<Zeroizing<Vec<u8>>> for Secret {
     fn from(mut bytes: Zeroizing<Vec<u8>>) -> Self {
         Self::new(std::mem::take(&mut *bytes))

@@ -2,24 +2,31 @@
 
 #![allow(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
 
-use std::{collections::BTreeMap, net::TcpListener, time::Duration};
+use std::{collections::BTreeMap, net::TcpListener, path::Path, time::Duration};
 
 use holdfast_client::{
     Client, ClientKey, ClientOptions, ConnectError, Context, HistoryOptions, Key, Place,
-    RangeOptions, Revision, Rule, Value, WatchItem, WatchOptions, WriteError,
+    RangeOptions, Revision, Rule, Secret, Value, WatchItem, WatchOptions, WriteError,
+    kv::Timestamp,
 };
 use holdfast_sdk_user::{Database, Shop};
 use holdfast_server::{Embedded, node::Node};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
+use serde_json::{Value as Json, json};
 
-async fn store() -> (tempfile::TempDir, Node, Client) {
-    let folder = tempfile::tempdir().unwrap();
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+fn replica(folder: &Path) -> Embedded {
     let free = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = free.local_addr().unwrap().to_string();
     drop(free);
-    let node = Embedded::new(folder.path().join("n1"))
-        .name("n1")
-        .listen(address);
-    let node = node.found("shop").start().await.unwrap();
+    let node = Embedded::new(folder.join("n1")).name("n1").listen(address);
+    node.found("shop")
+}
+
+async fn store() -> (tempfile::TempDir, Node, Client) {
+    let folder = tempfile::tempdir().unwrap();
+    let node = replica(folder.path()).start().await.unwrap();
     node.ready_within(Duration::from_secs(60)).await.unwrap();
     let client = node.client();
     (folder, node, client)
@@ -89,6 +96,109 @@ async fn keys_and_values_have_the_types_at_hand() {
         watch.next().await.unwrap(),
         WatchItem::Events { .. }
     ));
+}
+
+#[tokio::test]
+async fn a_reader_waits_for_every_kind_of_write() {
+    let (_folder, _node, client) = store().await;
+    let first = client.put("shop/a", 1).await.unwrap();
+    let config = client.config::<BTreeMap<String, u8>>("shop/");
+    let config = config.open().await.unwrap();
+    let mirror = client.mirror("shop/").await.unwrap();
+    let keys = || Vec::from_iter(config.load().keys().cloned());
+
+    let put = client.put("shop/b", 2).await.unwrap();
+    assert!(mirror.wait_for(put.revision, TIMEOUT).await);
+    assert!(config.wait_for(put.revision, TIMEOUT).await);
+    assert_eq!(keys(), ["a", "b"]);
+
+    let deleted = client.delete("shop/a").await.unwrap();
+    assert!(config.wait_for(deleted.revision, TIMEOUT).await);
+    assert_eq!(keys(), ["b"]);
+
+    let whole = BTreeMap::from([("c", 3)]);
+    let saved = client.put_config("shop/", &whole).await.unwrap();
+    assert!(config.wait_for(saved.revision, TIMEOUT).await);
+    assert_eq!(keys(), ["c"]);
+
+    let nothing = client.delete("shop/none").await.unwrap();
+    assert!(config.wait_for(nothing.revision, Duration::ZERO).await);
+    assert!(mirror.wait_for(nothing.revision, Duration::ZERO).await);
+    assert!(mirror.wait_for(first.revision.get(), TIMEOUT).await);
+    assert!(!mirror.wait_for(1_000_000, Duration::ZERO).await);
+}
+
+#[tokio::test]
+async fn a_loop_over_borrowed_texts_names_keys_and_ranges() {
+    let (_folder, _node, client) = store().await;
+    for key in &["shop/a", "shop/b"] {
+        client.put(key, 1).await.unwrap();
+        let page = client.range_all(key, RangeOptions::default()).await;
+        assert_eq!(page.unwrap().entries.len(), 1);
+    }
+}
+
+#[tokio::test]
+async fn a_json_value_reads_back_equal() {
+    let (_folder, _node, client) = store().await;
+    let mut random = StdRng::seed_from_u64(1);
+    for _ in 0..100 {
+        let json = any_json(&mut random, 3);
+        client.put("shop/json", json.clone()).await.unwrap();
+        let read = client.get_as::<Json>("shop/json").await.unwrap();
+        assert_eq!(read, Some(json));
+    }
+}
+
+fn any_json(random: &mut StdRng, depth: u8) -> Json {
+    const TEXTS: [&str; 6] = ["", "1", "true", "null", "a/b@c", "\"ü\n"];
+    let text = |random: &mut StdRng| TEXTS[random.random_range(..TEXTS.len())];
+    let length = random.random_range(0..3);
+    match random.random_range(0..if depth == 0 { 5 } else { 7 }) {
+        0 => Json::Null,
+        1 => json!(random.random::<bool>()),
+        2 => json!(random.random::<u64>()),
+        3 => json!(-random.random::<f64>()),
+        4 => json!(text(random)),
+        5 => Json::from_iter((0..length).map(|_| any_json(random, depth - 1))),
+        _ => Json::from_iter((0..length).map(|_| (text(random), any_json(random, depth - 1)))),
+    }
+}
+
+#[tokio::test]
+async fn an_admin_page_stores_a_typed_password_and_shows_findings() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = replica(folder.path()).recovery_secret("the secret that opens this test's backups");
+    let node = node.start().await.unwrap();
+    let secrets = node.client().secrets();
+    let typed: Secret<String> = serde_json::from_str(r#""hunter2""#).unwrap();
+    secrets.put("shop/password", typed).await.unwrap();
+    let revealed = secrets.reveal("shop/password").await.unwrap();
+    assert_eq!(revealed.secret.text(), Ok("hunter2"));
+
+    let wildcard = [Rule::parse(false, "read:shop/*").unwrap()];
+    let access = node.client().access();
+    access.set_role("shop", wildcard).await.unwrap();
+    let findings = node.client().cluster().health().await.unwrap().findings;
+    let finding = &findings[0];
+    let expected = json!({
+        "id": finding.id,
+        "severity": finding.severity.to_string(),
+        "subject": finding.subject,
+        "since": finding.since.to_string(),
+        "description": finding.description,
+        "solution": finding.solution,
+    });
+    assert_eq!(json!(finding), expected);
+    let whole_second = Timestamp::from_millis(1_700_000_000_000);
+    assert_eq!(whole_second.to_string(), "2023-11-14T22:13:20.000Z");
+}
+
+/// This crate does not depend on rustls.
+#[test]
+fn a_program_names_the_rustls_of_the_certificates() {
+    fn serves<T: holdfast_server::client::rustls::server::ResolvesServerCert>() {}
+    serves::<holdfast_client::certificates::TlsCertificate>();
 }
 
 #[tokio::test]

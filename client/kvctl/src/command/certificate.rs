@@ -95,7 +95,7 @@ fn written(
         return session.output.json(&json!({
             "name": name.as_str(),
             "revision": written.revision.get(),
-            "expires_at": expires.map(time::rfc3339),
+            "expires_at": expires,
             "signing_request": written.signing_request,
             "is_next": written.is_next,
             "warnings": written.warnings,

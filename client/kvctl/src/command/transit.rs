@@ -316,7 +316,7 @@ fn state(key: &KeyVersions, version: u32) -> &'static str {
 
 fn json(key: &KeyVersions) -> Json {
     let versions = key.versions.iter().map(|(version, (_, at))| {
-        json!({ "version": version, "state": state(key, *version), "created_at": time::rfc3339(*at) })
+        json!({ "version": version, "state": state(key, *version), "created_at": *at })
     });
     json!({ "name": key.name.as_str(), "active": key.active, "derived": key.is_derived, "versions": Vec::from_iter(versions) })
 }

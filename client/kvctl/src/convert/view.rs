@@ -8,8 +8,6 @@ use holdfast_client::{Entry, Key, Value};
 use serde::Serialize;
 use serde_json::{Value as Json, json};
 
-use super::time;
-
 /// All fields of an entry.
 #[derive(Serialize)]
 pub(crate) struct EntryView<'a> {
@@ -96,7 +94,7 @@ impl<'a> MetadataView<'a> {
             version: entry.version,
             lease: entry.lease.map(|lease| lease.to_string()),
             author: &entry.author,
-            at: time::rfc3339(entry.at),
+            at: entry.at.to_string(),
             note: &entry.note,
         }
     }

@@ -39,7 +39,7 @@ pub struct ClusterHealth {
 }
 
 /// Something that needs attention. Id and subject together identify it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 #[non_exhaustive]
 pub struct Finding {
     /// Its kind: one of [`Finding::IDS`], or another one from a newer node. Older nodes know only `problem`.

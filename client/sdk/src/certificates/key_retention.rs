@@ -94,7 +94,7 @@ impl KeyRetention {
         {
             followed
                 .mirror
-                .wait_for(newest.entry.modified.get(), TIMEOUT)
+                .wait_for(newest.entry.modified, TIMEOUT)
                 .await;
             return self.check();
         }

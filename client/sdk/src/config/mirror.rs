@@ -33,6 +33,7 @@ pub(crate) use self::{
 };
 use crate::{
     Entry, Key, Origin, Reason, Secret, WatchError,
+    config::AwaitedRevision,
     transport::{node::Node, response_meta::ResponseMeta},
 };
 
@@ -334,7 +335,10 @@ impl Mirror {
 
     /// Waits until the mirror has reached a revision, such as that of an own write. `false`: not
     /// within `timeout`.
-    pub async fn wait_for(&self, revision: u64, timeout: Duration) -> bool {
+    pub async fn wait_for(&self, revision: impl AwaitedRevision, timeout: Duration) -> bool {
+        let Some(revision) = revision.number() else {
+            return true;
+        };
         let mut reached = self.shared.reached.subscribe();
         if *reached.borrow_and_update() >= revision {
             return true;

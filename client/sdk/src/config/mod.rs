@@ -4,6 +4,7 @@
 //! Everything here continues with the last known state while no server is reachable. Single reads
 //! and watches belong to [`kv`](crate::kv).
 
+mod awaited_revision;
 pub(crate) mod cache;
 #[cfg(feature = "figment")]
 pub(crate) mod figment_provider;
@@ -28,6 +29,7 @@ pub(crate) mod values;
 #[cfg(feature = "figment")]
 pub use self::figment_provider::ConfigProvider;
 pub use self::{
+    awaited_revision::AwaitedRevision,
     cache::{CacheError, CacheStatus},
     kept_mirror::{KeptMirror, KeptMirrorBuilder, KeptMirrorError},
     mirror::{MirrorChanges, MirrorRead, MirrorView, Mirrored, MirroredSecret},

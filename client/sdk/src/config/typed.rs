@@ -43,7 +43,10 @@ use holdfast_proto::{Key, Revision, Timestamp, name};
 use parking_lot::Mutex;
 use tokio::{sync::watch, task::JoinSet};
 
-use crate::{Layer, Mirror, Origin, Override, Reporter, config::cache::CacheStatus};
+use crate::{
+    Layer, Mirror, Origin, Override, Reporter,
+    config::{AwaitedRevision, cache::CacheStatus},
+};
 
 /// The configuration of a service as its own type. Clones share it; updates stop when the last one
 /// is dropped.
@@ -315,7 +318,10 @@ impl<T> Config<T> {
 
     /// Waits until the state at a revision, such as that of an own write, was accepted or rejected.
     /// `false`: not within `timeout`.
-    pub async fn wait_for(&self, revision: u64, timeout: Duration) -> bool {
+    pub async fn wait_for(&self, revision: impl AwaitedRevision, timeout: Duration) -> bool {
+        let Some(revision) = revision.number() else {
+            return true;
+        };
         let Some(live) = &self.live else {
             return (1..=*self.shared.processed.borrow()).contains(&revision);
         };

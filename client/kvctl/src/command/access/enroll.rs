@@ -69,7 +69,7 @@ impl Enroll {
             return session.output.json(&json!({
                 "identity": identity,
                 "context": path,
-                "expires_at": time::rfc3339(enrolled.expires_at),
+                "expires_at": enrolled.expires_at,
                 "granted": enrolled.roles,
             }));
         }

@@ -124,9 +124,9 @@ async fn list(session: &Session, client: &Client, name: Option<&str>) -> Result<
 fn identity_json(known: &AccessIdentity) -> Json {
     json!({
         "identity": known.identity,
-        "issued_at": known.issued_at.map(time::rfc3339),
-        "expires_at": known.expires_at.map(time::rfc3339),
-        "revoked_at": known.revoked_at.map(time::rfc3339),
+        "issued_at": known.issued_at,
+        "expires_at": known.expires_at,
+        "revoked_at": known.revoked_at,
     })
 }
 

@@ -263,7 +263,9 @@ impl Token {
         let (text, token) = client.access().create_token(options).await?;
         let expires_at = token.expires_at;
         if session.is_json() {
-            return session.output.json(&json!({ "token": text.expose().as_str(), "expires_at": time::rfc3339(expires_at) }));
+            return session
+                .output
+                .json(&json!({ "token": text.expose().as_str(), "expires_at": expires_at }));
         }
         session.output.line(text.expose())?;
         let until = time::short(expires_at);

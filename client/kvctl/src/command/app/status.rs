@@ -178,7 +178,7 @@ pub(crate) fn event_columns(event: &Event) -> [String; 3] {
 }
 
 fn event_json(event: &Event) -> serde_json::Value {
-    json!({ "at": time::rfc3339(event.at), "kind": event.kind.as_str(), "author": event.author, "event": event.description })
+    json!({ "at": event.at, "kind": event.kind.as_str(), "author": event.author, "event": event.description })
 }
 
 impl History {
@@ -189,7 +189,7 @@ impl History {
             app.definition().await?;
         }
         if session.is_json() {
-            let version = |it: &Entry| json!({ "revision": it.modified.get(), "at": time::rfc3339(it.at), "author": it.author, "note": it.note });
+            let version = |it: &Entry| json!({ "revision": it.modified.get(), "at": it.at, "author": it.author, "note": it.note });
             return session
                 .output
                 .json(&json!({ "versions": Vec::from_iter(versions.iter().map(version)) }));

@@ -118,7 +118,7 @@ pub(super) fn certificate_json(one: &StoredCertificate) -> Json {
         "source": settings.map(|settings| settings.source.as_str()),
         "revision": one.modified.get(),
         "author": one.author,
-        "at": time::rfc3339(one.at),
+        "at": one.at,
         "certificate": chain.map(chain_json),
         "next": one.next.as_ref().map(chain_json),
         "previous": one.previous.iter().map(chain_json).collect::<Vec<_>>(),
@@ -130,7 +130,7 @@ pub(super) fn certificate_json(one: &StoredCertificate) -> Json {
 
 fn chain_json(chain: &CertificateChain) -> Json {
     let info = chain.info();
-    let at = |time| time::rfc3339(time::from_system_time(time));
+    let at = |time| time::from_system_time(time).to_string();
     json!({
         "subject": info.subject,
         "names": info.names,

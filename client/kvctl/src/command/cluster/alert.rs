@@ -70,9 +70,9 @@ async fn list(session: &Session, name: Option<&str>) -> Result<(), CommandError>
                 "destination": receiver.destination,
                 "secret": receiver.is_secret,
                 "rule": receiver.rule,
-                "delivered_at": receiver.delivered_at.map(time::rfc3339),
+                "delivered_at": receiver.delivered_at,
                 "problem": receiver.problem,
-                "silenced_until": receiver.silenced_until.map(time::rfc3339),
+                "silenced_until": receiver.silenced_until,
             })
         });
         return session

@@ -12,7 +12,7 @@ use clap::Subcommand;
 use holdfast_client::{BackupFile, Client};
 use serde::Serialize;
 
-use crate::{convert::time, error::CommandError, session::Session};
+use crate::{error::CommandError, session::Session};
 
 /// Create, list, verify and download backups, and restore a prefix from one
 ///
@@ -102,7 +102,7 @@ struct ContentView<'a> {
 impl<'a> ContentView<'a> {
     fn new(backup: &'a BackupFile) -> Self {
         Self {
-            at: time::rfc3339(backup.at),
+            at: backup.at.to_string(),
             bytes: backup.bytes,
             index: backup.index,
             revision: backup.revision,

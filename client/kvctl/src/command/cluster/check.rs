@@ -45,7 +45,6 @@ impl Check {
         };
         let (output, name) = (&session.output, format!("{state:?}"));
         if session.is_json() {
-            let findings: Vec<_> = findings.iter().map(findings::json).collect();
             output.json(
                 &json!({ "state": name.to_lowercase(), "summary": summary, "findings": findings }),
             )?;

@@ -1,8 +1,7 @@
-//! Findings as text and JSON.
+//! Findings as text.
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use holdfast_client::{Finding, Severity};
-use serde_json::{Value as Json, json};
 
 use crate::{
     convert::{
@@ -62,17 +61,6 @@ pub(super) fn show(
         advise(finding)?;
     }
     Ok(())
-}
-
-pub(super) fn json(finding: &Finding) -> Json {
-    json!({
-        "id": finding.id,
-        "severity": finding.severity,
-        "subject": finding.subject,
-        "since": time::rfc3339(finding.since),
-        "description": finding.description,
-        "solution": finding.solution,
-    })
 }
 
 /// Accepts the ids of findings.

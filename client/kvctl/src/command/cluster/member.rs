@@ -243,7 +243,7 @@ async fn token(
     match output.format {
         Format::Json => output.json(&json!({
             "token": token.token,
-            "expires_at": time::rfc3339(token.expires_at),
+            "expires_at": token.expires_at,
         })),
         Format::Table | Format::Raw => {
             output.line(&token.token)?;
@@ -274,7 +274,7 @@ impl<'a> MemberView<'a> {
             name: &member.name,
             address: &member.address,
             role: role_name(member.role),
-            joined_at: time::rfc3339(member.joined_at),
+            joined_at: member.joined_at.to_string(),
         }
     }
 }

@@ -9,11 +9,7 @@ use clap::Subcommand;
 use holdfast_client::Override;
 use serde::Serialize;
 
-use crate::{
-    convert::time::{self, from_system_time},
-    error::CommandError,
-    session::Session,
-};
+use crate::{convert::time::from_system_time, error::CommandError, session::Session};
 
 /// Sign and inspect emergency overrides: signed files that replace settings of a service for a limited time
 #[derive(Debug, Subcommand)]
@@ -62,8 +58,8 @@ impl<'a> OverrideView<'a> {
         Self {
             prefix: read.prefix(),
             signer: read.signer(),
-            signed_at: time::rfc3339(from_system_time(read.signed())),
-            expires_at: time::rfc3339(from_system_time(read.expires())),
+            signed_at: from_system_time(read.signed()).to_string(),
+            expires_at: from_system_time(read.expires()).to_string(),
             reason: read.reason(),
             fields: read.fields(),
         }

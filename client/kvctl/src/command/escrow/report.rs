@@ -84,7 +84,7 @@ pub(crate) fn columns(problem: &EscrowProblem) -> [String; 7] {
 pub(crate) fn export(problems: &[EscrowProblem], format: ReportFormat) -> String {
     let rows: Vec<_> = problems.iter().map(ProblemView::new).collect();
     if format == ReportFormat::Json {
-        let at = time::rfc3339(time::from_system_time(std::time::SystemTime::now()));
+        let at = time::from_system_time(std::time::SystemTime::now()).to_string();
         return format!("{:#}\n", json!({ "at": at, "problems": rows }));
     }
     let mut text = String::new();
@@ -115,8 +115,8 @@ impl<'a> ProblemView<'a> {
         Self {
             problem: problem.kind.as_str(),
             machine: &problem.machine,
-            deposited_at: deposit.map(|deposit| time::rfc3339(deposit.at)),
-            revealed_at: revealed.map(|(_, at)| time::rfc3339(*at)),
+            deposited_at: deposit.map(|deposit| deposit.at.to_string()),
+            revealed_at: revealed.map(|(_, at)| at.to_string()),
             name: deposit.map(|deposit| deposit.name.as_str()),
             id: deposit.map(|deposit| deposit.id.as_str()),
             key: deposit.map(|deposit| deposit.key.to_string()),

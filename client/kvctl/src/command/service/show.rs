@@ -54,7 +54,8 @@ pub(super) async fn status(
     let assessment = Assessments::ask(client).await.of(name.as_str(), false);
     let output = &session.output;
     if session.is_json() {
-        let event = |event: &Entry| json!({ "at": time::rfc3339(event.at), "author": event.author, "event": event.note });
+        let event =
+            |event: &Entry| json!({ "at": event.at, "author": event.author, "event": event.note });
         let events = Vec::from_iter(events.iter().map(event));
         let more = json!({ "events": events, "condition": condition::json(&assessment) });
         return output.json(&join(ServiceView::new(&service), more));
@@ -229,7 +230,7 @@ impl<'a> ServiceView<'a> {
             name: &service.name,
             state: service.activity().as_str(),
             node: service.active(),
-            since: holder.map(|holder| time::rfc3339(holder.since)),
+            since: holder.map(|holder| holder.since.to_string()),
             token: holder.map(|holder| holder.token),
             reason: &service.state.reason,
             problem: service.state.problem.as_deref(),

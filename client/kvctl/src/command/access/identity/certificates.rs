@@ -39,9 +39,9 @@ pub(super) async fn list(session: &Session, identity: &str) -> Result<(), Comman
         let certificates = certificates.iter().map(|one| {
             json!({
                 "id": id(one.id),
-                "issued_at": time::rfc3339(one.issued_at),
-                "expires_at": time::rfc3339(one.expires_at),
-                "revoked_at": one.revoked_at.map(time::rfc3339),
+                "issued_at": one.issued_at,
+                "expires_at": one.expires_at,
+                "revoked_at": one.revoked_at,
                 "temporary": !is_renewed(one),
                 "token": one.token.map(id),
             })

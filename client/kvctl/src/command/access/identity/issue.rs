@@ -159,7 +159,7 @@ impl Issue {
             return session.output.json(&json!({
                 "identity": self.identity,
                 "context": context,
-                "expires_at": time::rfc3339(issued.expires_at),
+                "expires_at": issued.expires_at,
                 "granted": self.role,
             }));
         }

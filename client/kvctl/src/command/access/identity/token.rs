@@ -204,7 +204,7 @@ impl<'a> TokenView<'a> {
             temporary: token.options.temporary,
             replace: token.options.replace,
             sign_in: token.options.sign_in,
-            expires_at: time::rfc3339(token.expires_at),
+            expires_at: token.expires_at.to_string(),
             author: &token.author,
         }
     }

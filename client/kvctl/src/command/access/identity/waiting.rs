@@ -98,7 +98,7 @@ fn machine_json(machine: &WaitingMachine) -> Json {
     json!({
         "identity": machine.identity,
         "key": format!("{:016x}", machine.key),
-        "since": time::rfc3339(machine.since),
+        "since": machine.since,
         "address": machine.address,
         "cause": machine.cause.as_str(),
         "token": machine.token.map(|id| format!("{id:016x}")),

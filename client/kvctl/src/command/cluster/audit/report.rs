@@ -167,7 +167,7 @@ impl Export {
                     }
                 };
                 let cells: [&str; 12] = [
-                    &time::rfc3339(record.at),
+                    &record.at.to_string(),
                     &number(record.sequence),
                     &number(record.revision),
                     &number(record.unrecorded),

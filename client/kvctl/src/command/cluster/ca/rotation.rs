@@ -205,8 +205,8 @@ pub(super) fn rotation_json(rotation: &Rotation) -> Json {
     json!({
         "generation": rotation.generation,
         "asked_by": rotation.asked_by,
-        "asked_at": time::rfc3339(rotation.asked_at),
-        "retired_at": rotation.retired_at.map(time::rfc3339),
+        "asked_at": rotation.asked_at,
+        "retired_at": rotation.retired_at,
         "taken": ids(&rotation.taken),
         "away": ids(&rotation.away),
         "clients_to_renew": rotation.clients_to_renew,

@@ -23,8 +23,8 @@ impl Show {
             return output.json(&json!({
                 "subject": info.subject,
                 "sha256": info.fingerprint,
-                "valid_from": time::rfc3339(from),
-                "expires_at": time::rfc3339(until),
+                "valid_from": from,
+                "expires_at": until,
                 "rotation": ca.rotation.as_ref().map(rotation_json),
             }));
         }

@@ -162,7 +162,7 @@ fn status_json(status: &KeyringStatus) -> Json {
     let epochs = status.epochs.iter().map(|epoch| {
         json!({
             "epoch": epoch.epoch,
-            "at": time::rfc3339(epoch.at),
+            "at": epoch.at,
             "author": epoch.author,
             "reason": epoch.reason,
             "secrets": epoch.secrets,
@@ -174,8 +174,8 @@ fn status_json(status: &KeyringStatus) -> Json {
             "set": set_name(&recovery.set),
             "shares": recovery.shares,
             "threshold": recovery.threshold,
-            "at": time::rfc3339(recovery.at),
-            "verified_at": recovery.verified_at.map(time::rfc3339),
+            "at": recovery.at,
+            "verified_at": recovery.verified_at,
             "author": recovery.author,
         })
     });
@@ -185,7 +185,7 @@ fn status_json(status: &KeyringStatus) -> Json {
             "name": holder.name,
             "wrapped": holder.wrapped,
             "opens": holder.opens,
-            "opened_at": holder.opened_at.map(time::rfc3339),
+            "opened_at": holder.opened_at,
             "protector": holder.protector,
             "protects": holder.protects,
             "problem": holder.problem,

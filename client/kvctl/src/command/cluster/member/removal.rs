@@ -178,9 +178,9 @@ impl<'a> RemovalView<'a> {
         Self {
             id: removal.member.id.0,
             member: MemberView::new(&removal.member),
-            removed_at: removal.at.map(time::rfc3339),
+            removed_at: removal.at.map(|at| at.to_string()),
             revision: removal.revision,
-            heard_at: removal.heard.map(time::rfc3339),
+            heard_at: removal.heard.map(|at| at.to_string()),
             held_authority: removal.held_authority,
             newest_held: removal.newest_held,
             epoch: removal.epoch,

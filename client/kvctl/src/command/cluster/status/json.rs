@@ -6,11 +6,8 @@ use serde_json::{Value as Json, json};
 
 use super::Observed;
 use crate::{
-    command::{
-        cluster::{findings, member::MemberView},
-        condition,
-    },
-    convert::{time, view::join},
+    command::{cluster::member::MemberView, condition},
+    convert::view::join,
 };
 
 pub(super) fn status_json(cluster: &str, observed: &Observed) -> Json {
@@ -29,15 +26,15 @@ pub(super) fn status_json(cluster: &str, observed: &Observed) -> Json {
         "state_bytes": status.state_bytes,
         "past": { "state": status.past, "rows": status.past_rows },
         "log": { "first": status.log_first, "last": status.log_last, "archive": status.snapshot },
-        "cluster_time": time::rfc3339(status.cluster_time),
+        "cluster_time": status.cluster_time,
         "members": status.members.iter().map(member).collect::<Vec<_>>(),
         "limits": status.limits.iter().map(limit_json).collect::<Vec<_>>(),
         "problems": observed.problems,
         "name": observed.name,
         "cluster_version": observed.version,
-        "recovered_at": observed.recovered_at.map(time::rfc3339),
+        "recovered_at": observed.recovered_at,
         "notices": observed.notices,
-        "findings": observed.findings.iter().map(findings::json).collect::<Vec<_>>(),
+        "findings": observed.findings,
         "apps": observed.assessments.iter().map(app_json).collect::<Vec<_>>(),
     })
 }
@@ -56,7 +53,7 @@ fn member_status_json(status: &MemberStatus, lag_seconds: Option<f64>) -> Json {
         "state_hash": hex::encode(&status.state_hash),
         "version": status.version,
         "problem": status.problem,
-        "backup_at": status.backup_at.map(time::rfc3339),
+        "backup_at": status.backup_at,
         "lag_seconds": lag_seconds,
     });
     join(MemberView::new(&status.member), state)

@@ -149,7 +149,7 @@ pub(crate) fn summary(fleet: &Fleet) -> String {
 fn fleet_json(fleet: &Fleet) -> Json {
     json!({
         "revision": fleet.revision,
-        "now": time::rfc3339(fleet.now),
+        "now": fleet.now,
         "reports": fleet.entries.iter().map(entry_json).collect::<Vec<_>>(),
     })
 }
@@ -180,16 +180,16 @@ fn entry_json(entry: &FleetEntry) -> Json {
         "detail": report.detail,
         "age_ms": report.age.map(|age| age.as_millis() as u64),
         "offline": report.offline,
-        "heard_at": time::rfc3339(entry.heard_at),
+        "heard_at": entry.heard_at,
         "heard_ms": entry.heard.as_millis() as u64,
-        "since": time::rfc3339(entry.since),
+        "since": entry.since,
         "shared": entry.is_shared,
         "program": entry.program,
         "sdk": entry.version,
         "items": items.collect::<Vec<_>>(),
         "override": report.override_in_use.as_ref().map(|one| json!({
             "signer": one.signer,
-            "expires_at": time::rfc3339(from_system_time(one.expires)),
+            "expires_at": from_system_time(one.expires),
             "reason": one.reason,
         })),
     });

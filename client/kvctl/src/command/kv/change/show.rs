@@ -180,7 +180,7 @@ fn to_json(found: &StoredChange) -> Json {
         "state": found.change.state.as_str(),
         "author": found.author,
         "approver": found.change.approver,
-        "at": time::rfc3339(found.at),
+        "at": found.at,
         "note": found.change.note,
         "reason": found.change.reason,
         "keys": keys.collect::<Vec<_>>(),
