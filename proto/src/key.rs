@@ -46,7 +46,7 @@ pub enum KeyError {
         limits::KEY_BYTES
     )]
     TooLong {
-        /// Actual length.
+        /// The length of the rejected key, in bytes.
         bytes: usize,
     },
 }
@@ -80,7 +80,7 @@ impl Key {
         }
     }
 
-    /// The bytes of the key.
+    /// Returns the bytes of the key as a slice.
     pub fn as_bytes(&self) -> &[u8] {
         match &self.0 {
             Repr::Short { length, bytes } => &bytes[..usize::from(*length)],
@@ -96,7 +96,8 @@ impl Key {
         }
     }
 
-    /// The bytes of the key. Copies inline keys and shares others.
+    /// Returns the bytes of the key as an owned value. A short key is copied, and a long key shares
+    /// its buffer.
     pub fn to_bytes(&self) -> Bytes {
         match &self.0 {
             Repr::Short { .. } => Bytes::copy_from_slice(self.as_bytes()),
@@ -252,7 +253,7 @@ enum End {
 }
 
 impl KeyRange {
-    /// All keys.
+    /// Creates the range of all keys.
     pub fn all() -> Self {
         Self {
             start: Bytes::new(),
@@ -260,7 +261,7 @@ impl KeyRange {
         }
     }
 
-    /// A single key.
+    /// Creates a range that contains a single key.
     pub fn single(key: &Key) -> Self {
         Self {
             start: key.to_bytes(),
@@ -268,7 +269,7 @@ impl KeyRange {
         }
     }
 
-    /// All keys that begin with `prefix`. An empty prefix selects all keys.
+    /// Creates the range of all keys that begin with `prefix`. An empty prefix selects all keys.
     pub fn prefix(prefix: impl Into<Bytes>) -> Self {
         let start = prefix.into();
         let end = match successor(&start) {
@@ -278,7 +279,8 @@ impl KeyRange {
         Self { start, end }
     }
 
-    /// Keys from `start` up to but excluding `end`. `None`: no upper bound.
+    /// Creates the range from `start` up to but excluding `end`. If `end` is `None`, the range has
+    /// no upper bound.
     pub fn between(start: impl Into<Bytes>, end: Option<Bytes>) -> Self {
         Self {
             start: start.into(),
@@ -291,7 +293,7 @@ impl KeyRange {
         matches!(self.end, End::Single).then_some(&self.start)
     }
 
-    /// The lower bound.
+    /// The inclusive lower bound of the range.
     pub fn start(&self) -> &Bytes {
         &self.start
     }
@@ -355,28 +357,28 @@ impl KeyRange {
     }
 }
 
-/// All keys that begin with the text.
+/// Selects all keys that begin with the text.
 impl From<&str> for KeyRange {
     fn from(prefix: &str) -> Self {
         Self::prefix(prefix.to_owned())
     }
 }
 
-/// All keys that begin with the text.
+/// Selects all keys that begin with the text.
 impl From<&&str> for KeyRange {
     fn from(prefix: &&str) -> Self {
         Self::from(*prefix)
     }
 }
 
-/// All keys that begin with the text.
+/// Selects all keys that begin with the text.
 impl From<&String> for KeyRange {
     fn from(prefix: &String) -> Self {
         Self::prefix(prefix.clone())
     }
 }
 
-/// All keys that begin with the text.
+/// Selects all keys that begin with the text.
 impl From<String> for KeyRange {
     fn from(prefix: String) -> Self {
         Self::prefix(prefix)

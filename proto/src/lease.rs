@@ -2,12 +2,12 @@
 
 use std::{fmt, num::NonZeroU64};
 
-/// Identifies a lease. 0 means none in the wire format. Displayed as 16 hex digits.
+/// The id of a lease, displayed as 16 hex digits. In the wire format, 0 means no lease.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LeaseId(NonZeroU64);
 
 impl LeaseId {
-    /// Converts from the wire format. 0: `None`.
+    /// Creates a lease id from its number. Returns `None` for 0.
     pub fn new(number: u64) -> Option<Self> {
         NonZeroU64::new(number).map(Self)
     }
@@ -17,8 +17,8 @@ impl LeaseId {
         self.0.get()
     }
 
-    /// Whether a key of this lease is that of a lock or an election: its last part is the id. etcd's clients omit the
-    /// leading zeros.
+    /// Whether a key of this lease belongs to a lock or an election, which is the case if its last
+    /// part is the lease id. etcd's clients omit the leading zeros of the id.
     pub fn is_lock_key(self, key: &[u8]) -> bool {
         let last = key.rsplit(|byte| *byte == b'/').next().unwrap_or_default();
         last == self.to_string().as_bytes() || last == format!("{:x}", self.0).as_bytes()

@@ -48,7 +48,7 @@ pub const TOKEN_TTL_MS: u64 = 7 * 24 * 60 * 60 * 1_000;
 pub const CLOCK_APART_MS: u64 = 5 * 60 * 1_000;
 /// Maximum number of revisions whose changes are kept in memory for watches.
 pub const RECENT_REVISIONS: usize = 16_384;
-/// Maximum size of the values in these changes, in bytes.
+/// Maximum size of the values in the changes that are kept in memory for watches, in bytes.
 pub const RECENT_BYTES: usize = 16 * 1024 * 1024;
 /// Maximum size of the metadata of all older versions, in bytes. The oldest versions are pruned first.
 pub const HISTORY_BYTES: u64 = 256 * 1024 * 1024;

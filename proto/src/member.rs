@@ -2,7 +2,7 @@
 
 use std::{fmt, str::FromStr};
 
-/// Id of a node in consensus. Assigned by the cluster and never reused.
+/// The id of a node in consensus. The cluster assigns it, and never reuses it.
 #[derive(
     Clone,
     Copy,

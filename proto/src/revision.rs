@@ -7,7 +7,7 @@ use std::{fmt, num::NonZeroU64};
 pub struct Revision(NonZeroU64);
 
 impl Revision {
-    /// Converts from the wire format. 0: `None`.
+    /// Creates a revision from its number. Returns `None` for 0.
     pub fn new(number: u64) -> Option<Self> {
         NonZeroU64::new(number).map(Self)
     }
@@ -24,7 +24,8 @@ impl Revision {
     }
 }
 
-/// Some results have a revision that is 0 for an empty store, and therefore a number.
+/// Compares a revision with a number. Some results give their revision as a number, because it is 0
+/// for an empty store.
 impl PartialEq<u64> for Revision {
     fn eq(&self, number: &u64) -> bool {
         self.get() == *number

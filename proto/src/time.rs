@@ -17,12 +17,12 @@ impl Timestamp {
         Self(millis)
     }
 
-    /// Milliseconds since 1970-01-01 UTC.
+    /// Returns the milliseconds since 1970-01-01 UTC.
     pub fn as_millis(self) -> u64 {
         self.0
     }
 
-    /// Milliseconds since `earlier`, or 0 if `earlier` is later.
+    /// Returns the milliseconds since `earlier`, or 0 if `earlier` is later.
     pub fn millis_since(self, earlier: Self) -> u64 {
         self.0.saturating_sub(earlier.0)
     }

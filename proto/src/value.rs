@@ -9,7 +9,10 @@ use bytes::Bytes;
 
 use crate::{key::write_bytes, v1};
 
-/// A typed value.
+/// The typed value of a key.
+///
+/// Text, numbers, booleans and durations convert into a value with `into`, so a write takes them
+/// directly. `Debug` shows only the kind and the size, because any value may be confidential.
 #[derive(Clone, PartialEq)]
 pub enum Value {
     /// UTF-8 text.
@@ -24,9 +27,9 @@ pub enum Value {
     Json(String),
     /// Binary data.
     Bytes(Bytes),
-    /// A list of text.
+    /// A list of strings.
     List(Vec<String>),
-    /// A secret: the encrypted payload. Empty for clients.
+    /// The encrypted payload of a secret. It is empty for clients.
     Sealed(Bytes),
 }
 
@@ -71,8 +74,8 @@ impl Value {
         }
     }
 
-    /// Text, also if it is stored as bytes, as etcd clients write it. `None` for other types, and for bytes that are not
-    /// UTF-8 or contain control characters.
+    /// The value as text, even if it is stored as bytes, as etcd clients write it. `None` for other
+    /// types, and for bytes that are not UTF-8 or contain control characters.
     pub fn printable(&self) -> Option<&str> {
         let is_text = |text: &&str| {
             let is_binary =
@@ -289,14 +292,14 @@ impl From<u64> for Value {
     }
 }
 
-/// As for `u64`.
+/// A number above `i64::MAX` becomes text, which a typed read accepts as a number, too.
 impl From<usize> for Value {
     fn from(number: usize) -> Self {
         Self::from(number as u64)
     }
 }
 
-/// As text with one unit: `30s`, `1500ms`.
+/// A duration becomes text with one unit, such as `30s` or `1500ms`.
 impl From<Duration> for Value {
     fn from(duration: Duration) -> Self {
         const UNITS: [(u128, &str); 6] = [

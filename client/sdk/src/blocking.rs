@@ -20,7 +20,7 @@ use crate::{
 /// A blocking client of one cluster. Clones share the connections.
 ///
 /// ```no_run
-/// use holdfast_client::{Context, LockOptions, WatchOptions, blocking::Client};
+/// use holdfast_client::{Context, blocking::Client, coordination::LockOptions, kv::WatchOptions};
 ///
 /// fn main() -> Result<(), Box<dyn std::error::Error>> {
 ///     let client = Client::connect(&Context::discover()?)?;
@@ -65,24 +65,41 @@ pub struct LockGuard {
 }
 
 impl Client {
-    /// Connects with default options. Fails if no server responds within the request timeout.
+    /// Connects to a cluster with the default options, and blocks until one server has responded.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`crate::Client::connect`], and with [`ConnectError::Runtime`] if the client's
+    /// thread cannot be started.
     pub fn connect(context: &Context) -> Result<Self, ConnectError> {
         Self::with_options(context, ClientOptions::default())
     }
 
-    /// Connects. Fails if no server responds within `options.request_timeout`.
+    /// Connects to a cluster with the given options, and blocks until one server has responded.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`crate::Client::with_options`], and with [`ConnectError::Runtime`] if the
+    /// client's thread cannot be started.
     pub fn with_options(context: &Context, options: ClientOptions) -> Result<Self, ConnectError> {
         let this = Self::lazy(context, options)?;
         this.wait(this.client.wait_for_server())?;
         Ok(this)
     }
 
-    /// Connects on first use, for services that must start while all servers are down.
+    /// Creates a client that connects on first use, so that a service can start while all servers
+    /// are down.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`crate::Client::lazy`], and with [`ConnectError::Runtime`] if the client's
+    /// thread cannot be started.
     pub fn lazy(context: &Context, options: ClientOptions) -> Result<Self, ConnectError> {
         Self::new(|| crate::Client::lazy(context, options))
     }
 
-    /// As [`crate::Client::agent`].
+    /// Creates a client that connects through the agent on this host. See [`crate::Client::agent`]
+    /// for details and errors.
     pub fn agent(socket: impl AsRef<Path>) -> Result<Self, ConnectError> {
         Self::new(|| crate::Client::agent(socket))
     }
@@ -102,13 +119,20 @@ impl Client {
         Ok(Self { client, runtime })
     }
 
-    /// As [`crate::Client::config`]. End it with [`ConfigBuilder::open_blocking`]. The configuration follows the cluster
-    /// also after this client is dropped.
+    /// Starts to build a typed configuration from the keys below a prefix; see
+    /// [`crate::Client::config`].
+    ///
+    /// Open it with [`ConfigBuilder::open_blocking`]. The configuration follows the cluster also
+    /// after this client is dropped.
     ///
     /// ```no_run
     /// use holdfast_client::{ClientOptions, Context, blocking::Client};
     ///
-    /// # #[derive(serde::Deserialize)] struct Billing { timeout_seconds: u64 }
+    /// #[derive(serde::Deserialize)]
+    /// struct Billing {
+    ///     timeout_seconds: u64,
+    /// }
+    ///
     /// let client = Client::lazy(&Context::discover()?, ClientOptions::default())?;
     /// let config = client.config::<Billing>("billing/").cache("cache").open_blocking()?;
     /// let mut changes = config.subscribe();
@@ -121,7 +145,7 @@ impl Client {
         self.client.config(prefix)
     }
 
-    /// As [`crate::Client::get_as`].
+    /// Reads the value of a key as a type. See [`crate::Client::get_as`] for details and errors.
     pub fn get_as<T: DeserializeOwned>(
         &self,
         key: impl TryInto<Key, Error: fmt::Display>,
@@ -129,7 +153,8 @@ impl Client {
         self.wait(self.client.get_as(key))
     }
 
-    /// As [`crate::Client::put_config`], which **deletes the other keys** below the prefix.
+    /// Writes the fields of a structure to the keys below a prefix, and **deletes the other keys**
+    /// there. See [`crate::Client::put_config`] for details and errors.
     pub fn put_config(
         &self,
         prefix: impl Into<String>,
@@ -148,7 +173,7 @@ impl Client {
         self.runtime.block_on(future)
     }
 
-    /// As [`crate::Client::get`].
+    /// Reads the latest version of a key. See [`crate::Client::get`] for details and errors.
     pub fn get<K>(&self, key: K) -> Result<Option<Found>, ReadError>
     where
         K: TryInto<Key>,
@@ -157,7 +182,8 @@ impl Client {
         self.wait(self.client.get(key))
     }
 
-    /// As [`crate::Client::get_with`].
+    /// Reads a key at an older revision, or from one node without a majority. See
+    /// [`crate::Client::get_with`] for details and errors.
     pub fn get_with<K>(&self, key: K, options: ReadOptions) -> Result<Option<Found>, ReadError>
     where
         K: TryInto<Key>,
@@ -166,17 +192,18 @@ impl Client {
         self.wait(self.client.get_with(key, options))
     }
 
-    /// As [`crate::Client::range`].
+    /// Reads one page of a range. See [`crate::Client::range`] for details and errors.
     pub fn range(&self, range: KeyRange, options: RangeOptions) -> Result<Page, ReadError> {
         self.wait(self.client.range(range, options))
     }
 
-    /// As [`crate::Client::range_all`].
+    /// Reads all keys of a range at one revision. See [`crate::Client::range_all`] for details and
+    /// errors.
     pub fn range_all(&self, range: KeyRange, options: RangeOptions) -> Result<Page, ReadError> {
         self.wait(self.client.range_all(range, options))
     }
 
-    /// As [`crate::Client::put`].
+    /// Stores a value under a key. See [`crate::Client::put`] for details and errors.
     pub fn put<K>(&self, key: K, value: impl Into<Value>) -> Result<Written, WriteError>
     where
         K: TryInto<Key>,
@@ -185,7 +212,8 @@ impl Client {
         self.wait(self.client.put(key, value))
     }
 
-    /// As [`crate::Client::put_with`].
+    /// Stores a value under a key, with a condition, a lease or a comment. See
+    /// [`crate::Client::put_with`] for details and errors.
     pub fn put_with<K>(
         &self,
         key: K,
@@ -199,7 +227,7 @@ impl Client {
         self.wait(self.client.put_with(key, value, options))
     }
 
-    /// As [`crate::Client::delete`].
+    /// Deletes a key. See [`crate::Client::delete`] for details and errors.
     pub fn delete<K>(&self, key: K) -> Result<Deleted, WriteError>
     where
         K: TryInto<Key>,
@@ -208,7 +236,8 @@ impl Client {
         self.wait(self.client.delete(key))
     }
 
-    /// As [`crate::Client::delete_range`].
+    /// Deletes all keys of a range in one revision. See [`crate::Client::delete_range`] for details
+    /// and errors.
     pub fn delete_range(
         &self,
         range: KeyRange,
@@ -217,7 +246,7 @@ impl Client {
         self.wait(self.client.delete_range(range, options))
     }
 
-    /// As [`crate::Client::transact`].
+    /// Runs a transaction atomically. See [`crate::Client::transact`] for details and errors.
     pub fn transact(
         &self,
         transaction: Transaction,
@@ -226,7 +255,8 @@ impl Client {
         self.wait(self.client.transact(transaction, note))
     }
 
-    /// As [`crate::Client::history`].
+    /// Returns the retained versions of a key, newest first. See [`crate::Client::history`] for
+    /// details and errors.
     pub fn history<K>(&self, key: K, options: HistoryOptions) -> Result<History, ReadError>
     where
         K: TryInto<Key>,
@@ -235,7 +265,8 @@ impl Client {
         self.wait(self.client.history(key, options))
     }
 
-    /// As [`crate::Client::diff`].
+    /// Returns the keys of a range that differ between two revisions. See [`crate::Client::diff`]
+    /// for details and errors.
     pub fn diff(
         &self,
         range: KeyRange,
@@ -245,7 +276,8 @@ impl Client {
         self.wait(self.client.diff(range, from, to))
     }
 
-    /// As [`crate::Client::rollback`].
+    /// Restores every key of a range to its state at revision `to`. See [`crate::Client::rollback`]
+    /// for details and errors.
     pub fn rollback(
         &self,
         range: KeyRange,
@@ -255,7 +287,7 @@ impl Client {
         self.wait(self.client.rollback(range, to, note))
     }
 
-    /// As [`crate::SecretsClient::put_with`].
+    /// Stores a secret under a key. See [`crate::SecretsClient::put_with`] for details and errors.
     pub fn put_secret<K>(
         &self,
         key: K,
@@ -269,7 +301,8 @@ impl Client {
         self.wait(self.client.secrets().put_with(key, secret, options))
     }
 
-    /// As [`crate::SecretsClient::reveal_with`].
+    /// Returns the plaintext of a secret. See [`crate::SecretsClient::reveal_with`] for details and
+    /// errors.
     pub fn reveal<K>(&self, key: K, options: RevealOptions) -> Result<Revealed, ReadError>
     where
         K: TryInto<Key>,
@@ -278,7 +311,8 @@ impl Client {
         self.wait(self.client.secrets().reveal_with(key, options))
     }
 
-    /// As [`crate::SecretsClient::destroy`].
+    /// Destroys versions of a secret irrevocably. See [`crate::SecretsClient::destroy`] for details
+    /// and errors.
     pub fn destroy_secret<K>(&self, key: K, options: DestroyOptions) -> Result<u64, WriteError>
     where
         K: TryInto<Key>,
@@ -287,7 +321,7 @@ impl Client {
         self.wait(self.client.secrets().destroy(key, options))
     }
 
-    /// As [`crate::Client::watch`].
+    /// Creates an iterator over the changes of a range. See [`crate::Client::watch`] for details.
     pub fn watch(&self, range: KeyRange, options: WatchOptions) -> Watch {
         let _inside = self.runtime.enter();
         Watch {
@@ -297,12 +331,14 @@ impl Client {
         }
     }
 
-    /// See [`crate::Client::mirror`]. Reading the mirror never blocks.
+    /// Creates a copy in memory of the keys below a prefix. Reading the mirror never blocks. See
+    /// [`crate::Client::mirror`] for details and errors.
     pub fn mirror(&self, prefix: &str) -> Result<Mirror, ReadError> {
         self.wait(self.client.mirror(prefix.to_owned()))
     }
 
-    /// As [`crate::Client::grant_lease`].
+    /// Creates a lease, and renews it in the background. See [`crate::Client::grant_lease`] for
+    /// details and errors.
     pub fn grant_lease(&self, ttl: Duration) -> Result<Lease, WriteError> {
         Ok(Lease {
             lease: self.wait(self.client.grant_lease(ttl))?,
@@ -310,7 +346,7 @@ impl Client {
         })
     }
 
-    /// As [`crate::Client::lock`].
+    /// Acquires the lock with this name. See [`crate::Client::lock`] for details and errors.
     pub fn lock(&self, name: &str, options: LockOptions) -> Result<LockGuard, LockError> {
         Ok(LockGuard {
             guard: self.wait(self.client.lock(name, options))?,
@@ -333,34 +369,35 @@ impl Iterator for Watch {
 }
 
 impl Lease {
-    /// As [`crate::Lease::id`].
+    /// The id of the lease, which attaches a key to it in [`PutOptions::lease`].
     pub fn id(&self) -> LeaseId {
         self.lease.id()
     }
 
-    /// As [`crate::Lease::is_alive`].
+    /// Whether the lease is certainly valid now.
     pub fn is_alive(&self) -> bool {
         self.lease.is_alive()
     }
 
-    /// As [`crate::Lease::revoke`].
+    /// Revokes the lease and deletes its keys. See [`crate::Lease::revoke`] for details and errors.
     pub fn revoke(&self) -> Result<u64, WriteError> {
         self.runtime.block_on(self.lease.revoke())
     }
 }
 
 impl LockGuard {
-    /// As [`crate::Hold::token`].
+    /// The fencing token, which increases with each holder of the lock; see [`crate::Hold::token`].
     pub fn token(&self) -> Revision {
         self.guard.token()
     }
 
-    /// As [`crate::Hold::is_held`].
+    /// Whether the lock is still held; see [`crate::Hold::is_held`].
     pub fn is_held(&self) -> bool {
         self.guard.is_held()
     }
 
-    /// As [`crate::LockGuard::release`].
+    /// Releases the lock, and blocks until the cluster has confirmed that. See
+    /// [`crate::LockGuard::release`] for details and errors.
     pub fn release(self) -> Result<(), LockError> {
         let Self { guard, runtime } = self;
         runtime.block_on(guard.release())

@@ -43,6 +43,10 @@ use crate::{
 };
 
 /// A client of one cluster. Clones share connections and the session; create one per process.
+///
+/// A service creates its client with [`Client::lazy`], so that it can start while all servers are
+/// down. A tool that should fail early uses [`Client::connect`]. Each call tries one node after
+/// another until it has a response or its [deadline](Client::timeout) has passed.
 #[derive(Clone)]
 pub struct Client {
     inner: Arc<Inner>,
@@ -108,12 +112,55 @@ struct Replica {
 }
 
 impl Client {
-    /// Connects with default options. Fails if no server responds within the request timeout.
+    /// Connects to a cluster with the default options, and waits until one server has responded.
+    ///
+    /// A service that must start while all servers are down uses [`Client::lazy`] instead.
+    ///
+    /// # Errors
+    ///
+    /// * [`ConnectError::Unreachable`] if no server responds within 10 s.
+    /// * [`ConnectError::Unauthorized`] if the servers and this client do not trust each other.
+    /// * [`ConnectError::NoAgent`] or [`ConnectError::AgentRefuses`] if the context names an agent
+    ///   that does not respond, or does not serve this user.
+    /// * The errors of [`Client::lazy`] if the context cannot be used.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_client::{Client, Context};
+    ///
+    /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+    /// let client = Client::connect(&Context::discover()?).await?;
+    /// client.put("shop/greeting", "hello").await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn connect(context: &Context) -> Result<Self, ConnectError> {
         Self::with_options(context, ClientOptions::default()).await
     }
 
-    /// Connects. Fails if no server responds within `options.request_timeout`.
+    /// Connects to a cluster with the given options, and waits until one server has responded.
+    ///
+    /// # Errors
+    ///
+    /// * [`ConnectError::Unreachable`] if no server responds within
+    ///   [`ClientOptions::request_timeout`].
+    /// * The other errors of [`Client::connect`].
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use std::time::Duration;
+    ///
+    /// use holdfast_client::{Client, ClientOptions, Context};
+    ///
+    /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+    /// let options = ClientOptions {
+    ///     request_timeout: Duration::from_secs(2),
+    ///     ..ClientOptions::default()
+    /// };
+    /// let client = Client::with_options(&Context::discover()?, options).await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn with_options(
         context: &Context,
         options: ClientOptions,
@@ -123,7 +170,30 @@ impl Client {
         Ok(client)
     }
 
-    /// Creates a client that connects on first use. Must be called in a tokio runtime.
+    /// Creates a client that connects on first use, so that a service can start while all servers
+    /// are down.
+    ///
+    /// Call this function in a tokio runtime. The client works for as long as that runtime exists.
+    ///
+    /// # Errors
+    ///
+    /// * [`ConnectError::NoRuntime`] outside a tokio runtime.
+    /// * [`ConnectError::Credentials`] if the context's certificate, key or CA is invalid.
+    /// * [`ConnectError::NoEndpoints`] or [`ConnectError::Endpoint`] if the context has no
+    ///   endpoint, or an invalid one.
+    /// * [`ConnectError::NoSockets`] if the context names an agent on a platform without Unix
+    ///   sockets.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_client::{Client, ClientOptions, Context};
+    ///
+    /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+    /// let context = Context::load("/etc/billing/context.toml")?;
+    /// let client = Client::lazy(&context, ClientOptions::default())?;
+    /// # Ok(()) }
+    /// ```
     pub fn lazy(context: &Context, options: ClientOptions) -> Result<Self, ConnectError> {
         require_runtime()?;
         if let Some(socket) = &context.agent {
@@ -152,15 +222,32 @@ impl Client {
         Ok(client)
     }
 
-    /// Creates a client that connects through the agent on this host, by its Unix socket (default
-    /// `/run/kvagent/kvagent.sock`). It connects on first use and must be created in a tokio
-    /// runtime.
+    /// Creates a client that connects through the Unix socket of the agent on this host, which is
+    /// `/run/kvagent/kvagent.sock` by default. The client connects on first use.
     ///
     /// The agent's settings define the permissions of this process, by its user. While no server is
-    /// reachable, the agent serves its last known state: reads with [`crate::Consistency::Local`],
-    /// mirrors and configurations continue and report their age; writes fail. The agent has a
-    /// cache, so this process rarely needs its own; it would need a key
-    /// ([`crate::ConfigBuilder::cache_with_key`]).
+    /// reachable, the agent serves its last known state. Reads with
+    /// [`Consistency::Local`](crate::Consistency::Local), mirrors and configurations then continue
+    /// and report their age, and writes fail.
+    ///
+    /// The agent has a cache, so this process rarely needs its own. If it does, pass a key to
+    /// [`ConfigBuilder::cache_with_key`](crate::ConfigBuilder::cache_with_key).
+    ///
+    /// # Errors
+    ///
+    /// * [`ConnectError::NoRuntime`] outside a tokio runtime.
+    /// * [`ConnectError::NoSockets`] on a platform without Unix sockets.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_client::Client;
+    ///
+    /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+    /// let client = Client::agent("/run/kvagent/kvagent.sock")?;
+    /// let greeting = client.get("shop/greeting").await?;
+    /// # Ok(()) }
+    /// ```
     pub fn agent(socket: impl AsRef<Path>) -> Result<Self, ConnectError> {
         Self::through_agent(socket.as_ref(), "", ClientOptions::default())
     }
@@ -179,7 +266,10 @@ impl Client {
         Ok(client)
     }
 
-    /// Creates a client from an existing channel, such as to a replica in this process.
+    /// Creates a client with the default options from an existing gRPC channel to a node of the
+    /// cluster with this name.
+    ///
+    /// Most programs use [`Client::lazy`] instead, and an embedded replica provides its own client.
     pub fn from_channel(channel: Channel, cluster: impl Into<String>) -> Self {
         Self::from_channels(vec![channel], cluster, ClientOptions::default())
             .expect("one channel is enough")
@@ -239,7 +329,14 @@ impl Client {
         }
     }
 
-    /// Creates a client from existing channels, one for each node.
+    /// Creates a client from existing gRPC channels, one for each node of the cluster with this
+    /// name.
+    ///
+    /// Most programs use [`Client::lazy`] instead.
+    ///
+    /// # Errors
+    ///
+    /// [`ConnectError::NoEndpoints`] if `channels` is empty.
     pub fn from_channels(
         channels: Vec<Channel>,
         cluster: impl Into<String>,
@@ -297,7 +394,18 @@ impl Client {
         }
     }
 
-    /// The same client with another deadline for its calls, at most 5 minutes.
+    /// Returns a clone of this client whose calls have another deadline, of at most 5 minutes.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use std::time::Duration;
+    ///
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let impatient = client.with_timeout(Duration::from_millis(500));
+    /// let greeting = impatient.get("shop/greeting").await?;
+    /// # Ok(()) }
+    /// ```
     #[must_use]
     pub fn with_timeout(&self, timeout: Duration) -> Self {
         Self {
@@ -306,8 +414,8 @@ impl Client {
         }
     }
 
-    /// The same client, but its writes are not checked against the schemas that services published. The history of the
-    /// changed keys says so.
+    /// Returns a clone of this client whose writes are not checked against the schemas that
+    /// services have published. The history of the changed keys records that the check was skipped.
     #[must_use]
     pub fn ignoring_schemas(&self) -> Self {
         Self {
@@ -316,8 +424,10 @@ impl Client {
         }
     }
 
-    /// The same client, but its ranges and diffs leave out the records of Holdfast, such as schemas and certificates, unless
-    /// they are within the folder of those. Deletions and rollbacks always do.
+    /// Returns a clone of this client whose ranges and diffs leave out Holdfast's own records, such
+    /// as schemas and certificates. A range within the folder of such records still includes them.
+    ///
+    /// Deletions and rollbacks follow this rule with every client.
     #[must_use]
     pub fn without_records(&self) -> Self {
         Self {
@@ -340,8 +450,11 @@ impl Client {
         self.hidden_records != HiddenRecords::None
     }
 
-    /// The same client, but its mirrors do without the secrets that are denied or destroyed, and drop those to which they
-    /// lose the right. For programs that pass secrets on to others; see [`crate::Mirror::refusal`].
+    /// Returns a clone of this client whose mirrors leave out the secrets that are denied or
+    /// destroyed. Such a mirror also drops a secret when the client loses the right to reveal it.
+    ///
+    /// This is for programs that pass secrets on to others.
+    /// [`Mirror::refusal`](crate::Mirror::refusal) says why a secret is missing.
     #[must_use]
     pub fn skipping_refused_secrets(&self) -> Self {
         Self {
@@ -376,7 +489,7 @@ impl Client {
         }
     }
 
-    /// The deadline for this client's calls.
+    /// The time limit for each call of this client, including its retries.
     pub fn timeout(&self) -> Duration {
         self.timeout
     }
@@ -395,7 +508,8 @@ impl Client {
         }
     }
 
-    /// The known addresses: those of the context and of the cluster's members.
+    /// The addresses that this client knows: the endpoints of its context and the members of the
+    /// cluster.
     pub fn endpoints(&self) -> Vec<String> {
         let nodes = self.inner.nodes.all();
         nodes.iter().map(|node| node.address().to_owned()).collect()

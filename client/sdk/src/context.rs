@@ -26,14 +26,27 @@ use serde::{Deserialize, Serialize};
 
 use crate::guarded_fs::{Access, Location, Writers};
 
-/// The cluster, its addresses and this client's credentials. `Debug` omits the private key.
+/// The name and the addresses of a cluster, and this client's credentials. `Debug` omits the
+/// private key.
+///
+/// A context is usually loaded from a TOML file, with [`Context::discover`] or [`Context::load`]:
+///
+/// ```toml
+/// cluster = "home"
+/// endpoints = ["127.0.0.1:7101", "127.0.0.1:7102"]
+/// ca = "ca.crt"        # PEM files; paths are relative to this file
+/// cert = "client.crt"
+/// key = "client.key"
+/// ```
 #[derive(Clone, Default)]
 pub struct Context {
     /// The cluster's name, as in its certificates.
     pub cluster: String,
-    /// `HOST:PORT` of at least one node; the client learns the others from it. Or `srv:NAME` for
-    /// all targets of the SRV records of NAME, such as `srv:_holdfast._tcp.shop.example`; this
-    /// needs the feature `dns`.
+    /// The addresses of one or more nodes, as `HOST:PORT`. The client learns the other nodes from
+    /// them.
+    ///
+    /// With the feature `dns`, an endpoint `srv:NAME` stands for all targets of the SRV records of
+    /// NAME, such as `srv:_holdfast._tcp.shop.example`.
     pub endpoints: Vec<String>,
     /// The cluster's CA certificate, PEM.
     pub ca: Vec<u8>,
@@ -59,23 +72,23 @@ pub enum ContextError {
         place.display()
     )]
     None {
-        /// The default location.
+        /// The default location of the context file.
         place: PathBuf,
     },
     /// The context file cannot be read.
     #[error("the context {} cannot be read{}", path.display(), if_missing(source, "; was its cluster removed? name another one"))]
     Unreadable {
-        /// The file.
+        /// The path of the context file.
         path: PathBuf,
-        /// The error of the read.
+        /// The operating system's error for the read.
         source: io::Error,
     },
     /// The context file is invalid.
     #[error("the context {} is not usable: {why}", path.display())]
     Malformed {
-        /// The file.
+        /// The path of the context file.
         path: PathBuf,
-        /// What is wrong, and in which line.
+        /// What is wrong with the file, and in which line.
         why: String,
     },
     /// A file that the context refers to cannot be written.
@@ -84,13 +97,13 @@ pub enum ContextError {
         path.display(), file.display()
     )]
     Unwritable {
-        /// The context file.
+        /// The path of the context file.
         path: PathBuf,
-        /// The field that refers to it.
+        /// The field of the context that refers to the file.
         field: &'static str,
-        /// The file.
+        /// The path of the file that cannot be written.
         file: PathBuf,
-        /// The error of the write.
+        /// The operating system's error for the write.
         source: io::Error,
     },
     /// A file that the context refers to cannot be read.
@@ -100,13 +113,13 @@ pub enum ContextError {
         if_missing(source, "; copy the context together with its files, or create it again")
     )]
     Missing {
-        /// The context file.
+        /// The path of the context file.
         path: PathBuf,
-        /// The field that refers to it.
+        /// The field of the context that refers to the file.
         field: &'static str,
-        /// The file.
+        /// The path of the file that cannot be read.
         file: PathBuf,
-        /// The error of the read.
+        /// The operating system's error for the read.
         source: io::Error,
     },
 }
@@ -139,9 +152,25 @@ struct Direct {
 }
 
 impl Context {
-    /// Loads a context and the files it refers to.
+    /// Loads a context file and the files that it refers to.
     ///
-    /// If another user can change the context, root reads only files of that user and files that all may read.
+    /// If another user can change the context, root reads only files of that user and files that
+    /// all may read.
+    ///
+    /// # Errors
+    ///
+    /// * [`ContextError::Unreadable`] if the context file cannot be read.
+    /// * [`ContextError::Malformed`] if its content is invalid.
+    /// * [`ContextError::Missing`] if the CA, the certificate or the key cannot be read.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_client::Context;
+    ///
+    /// let context = Context::load("/etc/billing/context.toml")?;
+    /// # Ok::<(), holdfast_client::ContextError>(())
+    /// ```
     pub fn load(path: impl AsRef<Path>) -> Result<Self, ContextError> {
         let path = path.as_ref();
         let file = ContextFile::read(path)?;
@@ -204,8 +233,8 @@ impl Context {
         })
     }
 
-    /// A context that connects through the agent on this host. With an empty `cluster`, any cluster
-    /// is accepted.
+    /// Creates a context that connects through the agent on this host. With an empty `cluster`, any
+    /// cluster is accepted.
     pub fn through_agent(cluster: impl Into<String>, socket: impl Into<PathBuf>) -> Self {
         Self {
             cluster: cluster.into(),
@@ -270,7 +299,8 @@ impl Context {
         Ok(())
     }
 
-    /// From when until when the client's certificate is valid. `None`: there is none, or it cannot be read.
+    /// The start and the end of the validity of the client's certificate. `None`: there is no
+    /// certificate, or it cannot be read.
     pub fn validity(&self) -> Option<(SystemTime, SystemTime)> {
         let certificate = CertificateDer::from_pem_slice(&self.cert).ok()?;
         let (_, parsed) = x509_parser::parse_x509_certificate(&certificate).ok()?;
@@ -307,8 +337,23 @@ impl Context {
         Ok(std::iter::once(path.to_owned()).chain(named).collect())
     }
 
-    /// Loads the default context: `$HOLDFAST_CONTEXT`, otherwise `holdfast/context.toml` in the
-    /// user's configuration folder.
+    /// Loads the context file that `$HOLDFAST_CONTEXT` names, or else `holdfast/context.toml` in
+    /// the user's configuration folder.
+    ///
+    /// # Errors
+    ///
+    /// * [`ContextError::None`] if the variable is not set and the default file does not exist.
+    /// * The errors of [`Context::load`].
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_client::{Client, ClientOptions, Context};
+    ///
+    /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+    /// let client = Client::lazy(&Context::discover()?, ClientOptions::default())?;
+    /// # Ok(()) }
+    /// ```
     pub fn discover() -> Result<Self, ContextError> {
         Self::load(Self::discover_path()?)
     }
@@ -326,7 +371,8 @@ impl Context {
         }
     }
 
-    /// Renders a context file that refers to these files.
+    /// Returns the text of a context file with this cluster, these endpoints and these paths of PEM
+    /// files.
     pub fn file_text(
         cluster: &str,
         endpoints: &[String],

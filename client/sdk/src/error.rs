@@ -14,6 +14,8 @@ use crate::{
 };
 
 /// Why a read failed. Reads have no effects and can always be repeated.
+///
+/// The client has already tried other nodes where that could help.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReadError {
@@ -22,7 +24,7 @@ pub enum ReadError {
     Compacted {
         /// The oldest available revision, if the server reported it.
         oldest: Option<Revision>,
-        /// The server's message.
+        /// The server's description of the problem.
         message: String,
     },
     /// The requested revision does not exist yet.
@@ -30,7 +32,7 @@ pub enum ReadError {
     Future {
         /// The latest revision, if the server reported it.
         newest: Option<Revision>,
-        /// The server's message.
+        /// The server's description of the problem.
         message: String,
     },
     /// No server responded before the deadline.
@@ -39,9 +41,9 @@ pub enum ReadError {
         within(*waited)
     )]
     Unreachable {
-        /// How long the client tried.
+        /// How long the client tried to get a response.
         waited: Duration,
-        /// The last failure.
+        /// A description of the last failed attempt.
         last: String,
     },
     /// Authentication failed: invalid or expired certificates, or the wrong cluster.
@@ -49,7 +51,7 @@ pub enum ReadError {
         "the server and this client do not trust each other: {message}; check that both belong to the same cluster"
     )]
     Unauthorized {
-        /// The cause.
+        /// Why authentication failed.
         message: String,
     },
     /// The access policy denies this request. All nodes give the same response, so it is not
@@ -59,18 +61,18 @@ pub enum ReadError {
         /// The identity, the denied permission and the rule.
         message: String,
     },
-    /// The request is invalid.
+    /// The request is invalid, or this version cannot decode the response.
     #[error("{message}")]
     Invalid {
-        /// What is wrong.
+        /// A description of what is invalid.
         message: String,
     },
     /// The server rejected the request for another reason.
     #[error("{message} ({reason})")]
     Refused {
-        /// The machine-readable reason.
+        /// The reason for the rejection, for programs to match.
         reason: Reason,
-        /// The server's message.
+        /// The server's description of the problem.
         message: String,
     },
 }
@@ -85,9 +87,9 @@ pub enum WriteError {
         at(found)
     )]
     Conflict {
-        /// The key.
+        /// The key that is not in the expected state.
         key: Key,
-        /// The expected state.
+        /// The state of the key that the write required.
         expected: Expected,
         /// The key's current revision; `None`: it does not exist.
         found: Option<Revision>,
@@ -95,21 +97,21 @@ pub enum WriteError {
     /// Not applied: the server rejected the write.
     #[error("{message} (not applied: {reason})")]
     Refused {
-        /// The machine-readable reason.
+        /// The reason for the rejection, for programs to match.
         reason: Reason,
-        /// The server's message.
+        /// The server's description of the problem.
         message: String,
     },
-    /// May have been applied, or may still be: the deadline passed without a response to any
-    /// attempt. Read the key to find out.
+    /// The write may have been applied, or may still be: the deadline passed without a response to
+    /// any attempt. Read the key to find out.
     #[error(
         "no response{} (last: {last}); the write may or may not have been applied, read the key to find out",
         within(*waited)
     )]
     Unknown {
-        /// How long the client tried.
+        /// How long the client tried to get a response.
         waited: Duration,
-        /// The last failure.
+        /// A description of the last failed attempt.
         last: String,
     },
     /// Not applied: no server accepted the request before the deadline.
@@ -118,9 +120,9 @@ pub enum WriteError {
         within(*waited)
     )]
     Unreachable {
-        /// How long the client tried.
+        /// How long the client tried to get a response.
         waited: Duration,
-        /// The last failure.
+        /// A description of the last failed attempt.
         last: String,
     },
     /// Not applied: authentication failed.
@@ -128,7 +130,7 @@ pub enum WriteError {
         "the server and this client do not trust each other: {message}; nothing was written; check that both belong to the same cluster"
     )]
     Unauthorized {
-        /// The cause.
+        /// Why authentication failed.
         message: String,
     },
     /// Not applied: the access policy denies this write. All nodes give the same response, so it is
@@ -141,7 +143,7 @@ pub enum WriteError {
     /// Not applied: the request is invalid.
     #[error("{message} (not applied)")]
     Invalid {
-        /// What is wrong.
+        /// A description of what is invalid.
         message: String,
     },
 }
@@ -165,7 +167,7 @@ impl WriteError {
     }
 }
 
-/// Why a watch ended. It continues after a lost connection without an error.
+/// Why a watch ended. A lost connection is no error, because the watch continues at another node.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum WatchError {
@@ -175,9 +177,9 @@ pub enum WatchError {
         within(*waited)
     )]
     Unreachable {
-        /// How long the client tried.
+        /// How long the client tried to get a response.
         waited: Duration,
-        /// The last failure.
+        /// A description of the last failed attempt.
         last: String,
     },
     /// Authentication failed.
@@ -185,7 +187,7 @@ pub enum WatchError {
         "the server and this client do not trust each other: {message}; check that both belong to the same cluster"
     )]
     Unauthorized {
-        /// The cause.
+        /// Why authentication failed.
         message: String,
     },
     /// The access policy denies this watch. All nodes give the same response, so it is not retried.
@@ -197,15 +199,15 @@ pub enum WatchError {
     /// The server rejected the watch.
     #[error("{message} ({reason})")]
     Refused {
-        /// The machine-readable reason.
+        /// The reason for the rejection, for programs to match.
         reason: Reason,
-        /// The server's message.
+        /// The server's description of the problem.
         message: String,
     },
     /// A message cannot be decoded by this version.
     #[error("{message}; update this program")]
     Invalid {
-        /// What is wrong.
+        /// A description of what is invalid.
         message: String,
     },
 }
@@ -222,7 +224,7 @@ pub enum LockError {
     Held {
         /// The lock's name.
         name: String,
-        /// How long this client waited.
+        /// How long this client waited for the lock.
         waited: Duration,
     },
     /// The lease expired while waiting for or holding the lock.

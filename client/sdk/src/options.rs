@@ -4,40 +4,44 @@ use std::{fmt, net::SocketAddr, time::Duration};
 
 use holdfast_proto::{LeaseId, Revision};
 
-/// Options of a client.
+/// The timeouts, connections and routing of a [`Client`](crate::Client). The defaults suit round
+/// trips of up to 250 ms.
 ///
 /// ```no_run
 /// use std::time::Duration;
 ///
 /// use holdfast_client::{Client, ClientOptions, Context};
 ///
-/// # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
+/// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 /// let options = ClientOptions { request_timeout: Duration::from_secs(2), ..ClientOptions::default() };
 /// let client = Client::with_options(&Context::discover()?, options).await?;
 /// # Ok(()) }
 /// ```
 #[derive(Clone, Debug)]
 pub struct ClientOptions {
-    /// Limit for a call with all its retries. Default 10 s; at most 5 minutes, since the store
-    /// expires sessions that are idle for 10.
+    /// The time limit for a call with all its retries. Default 10 s. At most 5 minutes, since the
+    /// store expires sessions that are idle for 10 minutes.
     pub request_timeout: Duration,
-    /// After this time a second attempt starts even if the node answers other requests. The first one goes on until
-    /// the limit of the call. Default 3 s.
+    /// The time after which a call starts a second attempt, even if the node answers other
+    /// requests. The first attempt continues until the limit of the call. Default 3 s.
     pub attempt_timeout: Duration,
-    /// If a node sends no response at all for this long after an attempt started, a second node is
-    /// asked with the same request id; the first response counts. Default 300 ms. A frozen or
-    /// partitioned node delays one call by this much. It is then avoided for 1 s, 2 s, up to 8 s
-    /// (less a random part) before one call probes it. The delay grows with the size of the request, and to twice
-    /// the time that recent responses took.
+    /// How long a node may be completely silent after the start of an attempt, before the client
+    /// asks a second node. Both get the same request id, and the first response counts. Default 300
+    /// ms.
+    ///
+    /// A frozen or partitioned node delays one call by this time. The client then avoids the node
+    /// for 1 s, 2 s, and up to 8 s (less a random part) before one call probes it. The delay grows
+    /// with the size of the request, and to twice the time that recent responses took.
     pub hedge_after: Duration,
     /// How long a call waits for a connection, including TLS. A slower handshake goes on for later calls. Default 2.5 s.
     pub connect_timeout: Duration,
-    /// Interval of HTTP/2 pings while a call or a watch receives nothing. A call that waits for a lock leaves a node
-    /// that is silent for two intervals. The connection stays open for at least 30 s. Default 3 s.
+    /// The interval of HTTP/2 pings while a call or a watch receives nothing. A call that waits for
+    /// a lock leaves a node that is silent for two intervals. The connection stays open for at
+    /// least 30 s. Default 3 s.
     pub keep_alive: Duration,
-    /// Maximum number of connections to each node; the next one opens when the others are busy.
-    /// Default 2: one alone limits throughput at about 64 concurrent calls. Each costs a TLS
-    /// handshake and about 50 kB on both sides.
+    /// The maximum number of connections to each node. A further connection opens when the others
+    /// are busy. Default 2, because a single connection limits throughput at about 64 concurrent
+    /// calls. Each connection costs a TLS handshake and about 50 kB on both sides.
     pub connections_per_endpoint: usize,
     /// Where to send reads. Default [`ReadRouting::Spread`].
     pub reads: ReadRouting,
@@ -61,14 +65,16 @@ impl Default for ClientOptions {
     }
 }
 
-/// Which node serves a read. Any node can; this is about load and latency.
+/// Which nodes the client sends its reads to. Every node can serve a read, so the choice affects
+/// only load and latency.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ReadRouting {
-    /// All nodes, round-robin.
+    /// Reads go to all nodes in turn.
     #[default]
     Spread,
-    /// The leader: one hop less for each read, but all load on one node.
+    /// Reads go to the leader. This saves one network hop for each read, but puts all load on one
+    /// node.
     Leader,
 }
 
@@ -76,10 +82,11 @@ pub enum ReadRouting {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Consistency {
-    /// Includes every write acknowledged before the call. Needs a majority.
+    /// The read includes every write that was acknowledged before the call. It needs a majority.
     #[default]
     Linearizable,
-    /// The state of the contacted node, possibly stale. Works without a majority.
+    /// The read returns the state of the contacted node, which may be out of date. It works without
+    /// a majority.
     Local,
 }
 
@@ -88,7 +95,7 @@ pub enum Consistency {
 pub struct ReadOptions {
     /// Read the state at this revision; `None`: the latest.
     pub revision: Option<Revision>,
-    /// The required freshness.
+    /// How current the result must be. Default [`Consistency::Linearizable`].
     pub consistency: Consistency,
 }
 
@@ -106,22 +113,23 @@ pub struct ReadOptions {
 /// ```
 #[derive(Clone, Debug, Default)]
 pub struct RangeOptions {
-    /// Maximum number of entries; 0: as many as fit in one response.
+    /// The maximum number of entries in a page; 0: as many as fit in one response.
     pub limit: u64,
-    /// Omit the values.
+    /// Return the entries without their values.
     pub keys_only: bool,
     /// Return only the number of keys.
     pub count_only: bool,
     /// Read the state at this revision; `None`: the latest.
     pub revision: Option<Revision>,
-    /// The required freshness.
+    /// How current the result must be. Default [`Consistency::Linearizable`].
     pub consistency: Consistency,
 }
 
 /// Options for a put.
 #[derive(Clone, Debug, Default)]
 pub struct PutOptions {
-    /// The required current state; otherwise the put fails with [`crate::WriteError::Conflict`].
+    /// The state that the key must have; otherwise the put fails with
+    /// [`crate::WriteError::Conflict`]. `None`: any state.
     pub expected: Option<Expected>,
     /// Attach the key to this lease.
     pub lease: Option<LeaseId>,
@@ -129,7 +137,7 @@ pub struct PutOptions {
     pub keep_lease: bool,
     /// A comment for the history; at most 1 KiB.
     pub note: String,
-    /// Return the previous entry.
+    /// Return the entry that the put replaces.
     pub previous: bool,
     /// Allow the put if the key holds a secret. The new value is not secret: every reader of the
     /// key can see it.
@@ -139,19 +147,20 @@ pub struct PutOptions {
 /// Options for a delete.
 #[derive(Clone, Debug, Default)]
 pub struct DeleteOptions {
-    /// The required current state (one key only); otherwise the delete fails with
-    /// [`crate::WriteError::Conflict`].
+    /// The state that the key must have; otherwise the delete fails with
+    /// [`crate::WriteError::Conflict`]. It requires a range of a single key. `None`: any state.
     pub expected: Option<Expected>,
     /// A comment for the history; at most 1 KiB.
     pub note: String,
-    /// Return the previous entries.
+    /// Return the deleted entries.
     pub previous: bool,
 }
 
 /// Options for writing a secret.
 #[derive(Clone, Debug, Default)]
 pub struct SecretPutOptions {
-    /// The required current state; otherwise the put fails with [`crate::WriteError::Conflict`].
+    /// The state that the key must have; otherwise the put fails with
+    /// [`crate::WriteError::Conflict`]. `None`: any state.
     pub expected: Option<Expected>,
     /// Attach the key to this lease.
     pub lease: Option<LeaseId>,
@@ -162,11 +171,11 @@ pub struct SecretPutOptions {
 /// Options for revealing a secret.
 #[derive(Clone, Debug, Default)]
 pub struct RevealOptions {
-    /// The version that was current at this revision; `None`: the latest.
+    /// Reveal the version that was current at this revision; `None`: the latest.
     pub revision: Option<Revision>,
     /// The reason for the audit log. Some policies require one.
     pub reason: String,
-    /// The required freshness.
+    /// How current the result must be. Default [`Consistency::Linearizable`].
     pub consistency: Consistency,
 }
 
@@ -184,12 +193,13 @@ pub struct DestroyOptions {
 pub struct WatchOptions {
     /// The first revision to deliver; `None`: start with the next change.
     pub from: Option<Revision>,
-    /// Start with the current state as a [`crate::WatchItem::Reset`], and ignore `from`.
+    /// Start with the current state as a [`crate::WatchItem::Reset`], and ignore
+    /// [`WatchOptions::from`].
     pub snapshot: bool,
     /// Include the previous entry in each event, if it is still available.
     pub previous: bool,
-    /// Interval of progress notifications. Default 2 s. After three intervals of silence the watch
-    /// moves to another node.
+    /// The interval of progress notifications. Default 2 s. After three intervals of silence, the
+    /// watch moves to another node.
     pub progress: Duration,
     /// End the watch when no server was reachable for this long. Default `None`: never.
     pub give_up_after: Option<Duration>,
@@ -210,8 +220,8 @@ impl Default for WatchOptions {
 /// Options for a lock or an election.
 #[derive(Clone, Debug)]
 pub struct LockOptions {
-    /// Time to live of the lock's lease: if this process fails, others can acquire the lock after
-    /// this time. Default 10 s; 1 s to 30 days.
+    /// The time to live of the lock's lease, from 1 s to 30 days. If this process fails, others can
+    /// acquire the lock after this time. Default 10 s.
     pub ttl: Duration,
     /// How long to wait for the lock; `Some(ZERO)`: do not wait; `None`: no limit. Default `None`.
     pub wait: Option<Duration>,

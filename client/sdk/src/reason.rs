@@ -25,7 +25,7 @@ macro_rules! reasons {
         }
 
         impl Reason {
-            /// The reason as a word.
+            /// The reason as the word that servers send, such as `lease_missing`.
             pub fn as_str(&self) -> &str {
                 match self {
                     $(Self::$name => $word,)*
@@ -66,11 +66,11 @@ reasons! {
     Reverted = REVERTED,
     /// The lease does not exist. It may have expired.
     LeaseMissing = Sent::LeaseMissing.as_str(),
-    /// A lease with this id already exists.
+    /// A lease with the requested id already exists.
     LeaseExists = Sent::LeaseExists.as_str(),
     /// The join token is unknown, used, expired or for another node.
     TokenInvalid = Sent::TokenInvalid.as_str(),
-    /// A member with this name already exists.
+    /// A member with the requested name already exists.
     NameTaken = Sent::NameTaken.as_str(),
     /// The member does not exist.
     MemberMissing = Sent::MemberMissing.as_str(),
@@ -80,7 +80,8 @@ reasons! {
     TooMany = Sent::TooMany.as_str(),
     /// The server belongs to another cluster.
     WrongCluster = Sent::WrongCluster.as_str(),
-    /// The key holds a secret and the value is not one; see [`crate::PutOptions::replace_secret`].
+    /// The key holds a secret, and the new value is not a secret; see
+    /// [`crate::PutOptions::replace_secret`].
     IsSecret = Sent::IsSecret.as_str(),
     /// There is no keyring yet, or its recovery shares were not verified, so secrets cannot be
     /// written.
@@ -103,9 +104,9 @@ reasons! {
     NotRecorded = Sent::NotRecorded.as_str(),
     /// The server is a witness, which serves no clients. Nothing was changed.
     Witness = Sent::Witness.as_str(),
-    /// Only the leader can do this. Nothing was changed.
+    /// Only the leader can serve the request. Nothing was changed.
     NotLeader = Sent::NotLeader.as_str(),
-    /// Not possible in the cluster's current state.
+    /// The request is not possible in the cluster's current state.
     NotPossible = Sent::NotPossible.as_str(),
     /// The change may or may not have been applied. Repeat the request with the same id to find
     /// out.

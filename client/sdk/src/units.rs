@@ -11,9 +11,10 @@
 //!     limit: u64,
 //! }
 //!
-//! let upload: Upload = serde_json::from_str(r#"{"timeout": "1m 30s", "limit": "5 MiB"}"#).unwrap();
+//! let upload: Upload = serde_json::from_str(r#"{"timeout": "1m 30s", "limit": "5 MiB"}"#)?;
 //! assert_eq!(upload.timeout, Duration::from_secs(90));
 //! assert_eq!(upload.limit, 5 << 20);
+//! # Ok::<(), serde_json::Error>(())
 //! ```
 
 /// A [`std::time::Duration`] as text with units: `500ms`, `30s`, `1h 30m`, `7d`.
@@ -31,12 +32,12 @@ pub mod duration {
     use holdfast_proto::Value;
     use serde::{Deserialize, Deserializer, Serializer, de::Error as _};
 
-    /// Writes the largest unit that needs no fraction.
+    /// Serializes a duration as text, in the largest unit that needs no fraction.
     pub fn serialize<S: Serializer>(duration: &Duration, to: S) -> Result<S::Ok, S::Error> {
         to.serialize_str(&Value::from(*duration).to_string())
     }
 
-    /// Reads text with units.
+    /// Deserializes a duration from text with units, such as `1m 30s`.
     pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Duration, D::Error> {
         let text = String::deserialize(from)?;
         holdfast_model::duration::parse(&text)
@@ -69,7 +70,7 @@ pub mod size {
         ("tib", 1 << 40),
     ];
 
-    /// Writes the largest binary unit that needs no fraction.
+    /// Serializes a number of bytes in the largest binary unit that needs no fraction.
     pub fn serialize<S: Serializer>(bytes: &u64, to: S) -> Result<S::Ok, S::Error> {
         let units = [(40, "TiB"), (30, "GiB"), (20, "MiB"), (10, "KiB")];
         let unit = units
@@ -81,7 +82,7 @@ pub mod size {
         }
     }
 
-    /// Reads a number of bytes, or text with a unit.
+    /// Deserializes a size from a number of bytes, or from text with a unit.
     pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
         from.deserialize_any(SizeVisitor)
     }

@@ -59,12 +59,12 @@ impl Capability {
         Self::Create,
     ];
 
-    /// Whether it concerns the cluster instead of keys.
+    /// Whether the capability concerns the cluster instead of keys.
     pub fn is_admin(self) -> bool {
         (Self::AdminMembers..=Self::AdminHistory).contains(&self)
     }
 
-    /// The name used in rules.
+    /// The name of the capability in rules.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::List => "list",
@@ -126,7 +126,7 @@ impl FromStr for Capability {
 }
 
 impl Capabilities {
-    /// Creates a set.
+    /// Creates a set of these capabilities.
     pub const fn of(all: &[Capability]) -> Self {
         let (mut bits, mut place) = (0, 0);
         while place < all.len() {
@@ -156,12 +156,12 @@ impl Capabilities {
         Self(self.0 & other.0)
     }
 
-    /// The difference of both sets.
+    /// The capabilities of this set that `other` lacks.
     pub fn without(self, other: Self) -> Self {
         Self(self.0 & !other.0)
     }
 
-    /// All admin capabilities.
+    /// The set of all admin capabilities.
     pub fn admin() -> Self {
         Capability::ALL
             .into_iter()
@@ -169,7 +169,7 @@ impl Capabilities {
             .collect()
     }
 
-    /// Iterates in declaration order.
+    /// Iterates over the capabilities of the set, in declaration order.
     pub fn iter(self) -> impl Iterator<Item = Capability> {
         Capability::ALL
             .into_iter()

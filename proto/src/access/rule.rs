@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::{Capabilities, Capability};
 use crate::{limits, v1};
 
-/// Allows or denies capabilities on the keys with a prefix.
+/// A rule of a role, which allows or denies capabilities on the keys with a prefix.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rule {
     deny: bool,
@@ -22,7 +22,7 @@ pub struct Rule {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RuleError {
-    /// Unknown capability.
+    /// The rule names an unknown capability.
     #[error(
         "{0:?} is not a capability; use list, read, reveal, write, create, delete, lock, admin:members, \
          admin:policy, admin:keyring, admin:backup, admin:audit or admin:history"
@@ -40,7 +40,7 @@ pub enum RuleError {
     /// The prefix is longer than any key.
     #[error("the prefix of the rule is longer than the maximum key length")]
     PrefixTooLong,
-    /// `+reason` without `reveal`, or in a deny rule.
+    /// The rule has `+reason` without `reveal`, or is a deny rule with `+reason`.
     #[error("+reason is only valid in rules that allow reveal")]
     ReasonWithoutReveal,
     /// The rule begins with neither `allow` nor `deny`.
@@ -86,7 +86,7 @@ impl Rule {
         })
     }
 
-    /// Parses the part after `allow` or `deny`.
+    /// Parses the text of a rule after `allow` or `deny`, such as `read,write:app/`.
     pub fn parse(deny: bool, text: &str) -> Result<Self, RuleError> {
         if text.starts_with(ADMIN) {
             let capabilities = match text {
@@ -114,12 +114,12 @@ impl Rule {
         self.deny
     }
 
-    /// The capabilities.
+    /// The capabilities that the rule allows or denies.
     pub fn capabilities(&self) -> Capabilities {
         self.capabilities
     }
 
-    /// Prefix of the keys. Empty: all keys.
+    /// The prefix of the keys that the rule applies to. An empty prefix selects all keys.
     pub fn prefix(&self) -> &Bytes {
         &self.prefix
     }
@@ -177,7 +177,7 @@ impl TryFrom<v1::AccessRule> for Rule {
     }
 }
 
-/// For example `allow read,list:app/`.
+/// Formats the rule as text, such as `allow read,list:app/`.
 impl fmt::Display for Rule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(if self.deny { "deny " } else { "allow " })?;
@@ -198,7 +198,7 @@ impl fmt::Display for Rule {
     }
 }
 
-/// Parses the format of `Display`.
+/// Parses the text of a rule, such as `allow read,list:app/`.
 impl FromStr for Rule {
     type Err = RuleError;
 

@@ -15,9 +15,10 @@ use crate::{Client, ReadError, WriteError, transport::attempt::Attempt};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Renewal {
-    /// If it is valid for at least a year; that of an administrator, for at least a day.
+    /// The client may renew a certificate that is valid for at least a year. For an administrator,
+    /// a day is enough.
     ByValidity,
-    /// Whatever its validity.
+    /// The client may renew the certificate, whatever its validity.
     Allowed,
     /// The client may never renew the certificate.
     Temporary,
@@ -29,7 +30,7 @@ pub enum Renewal {
 /// caller itself. Changes apply at once, also to open watches.
 ///
 /// ```no_run
-/// use holdfast_client::{Capability, Client, Rule};
+/// use holdfast_client::{Client, admin::{Capability, Rule}};
 ///
 /// # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
 /// let access = client.access();
@@ -49,9 +50,9 @@ pub struct AccessClient {
 /// A named set of rules.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AccessRole {
-    /// 1 to 63 characters of `a-z`, `0-9`, `.`, `_` and `-`.
+    /// The name of the role: 1 to 63 characters of `a-z`, `0-9`, `.`, `_` and `-`.
     pub name: String,
-    /// Permissions that are allowed or denied. The order has no effect.
+    /// The rules that allow or deny permissions. Their order has no effect.
     pub rules: Vec<Rule>,
     /// Whether the role exists in every cluster and cannot be changed.
     pub built_in: bool,
@@ -60,20 +61,20 @@ pub struct AccessRole {
 /// The roles granted to an identity.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AccessGrant {
-    /// `client/NAME`.
+    /// The identity that has the roles: `client/NAME`.
     pub identity: String,
-    /// The names of the roles.
+    /// The names of the granted roles.
     pub roles: Vec<String>,
 }
 
 /// The certificate and revocation state of an identity.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AccessIdentity {
-    /// `client/NAME`.
+    /// The name of the identity: `client/NAME`.
     pub identity: String,
-    /// When its latest certificate was issued; `None`: not issued by the cluster.
+    /// When the identity's latest certificate was issued; `None`: the cluster has not issued it.
     pub issued_at: Option<Timestamp>,
-    /// When that certificate expires.
+    /// When the identity's latest certificate expires.
     pub expires_at: Option<Timestamp>,
     /// When the identity was revoked.
     pub revoked_at: Option<Timestamp>,
@@ -82,11 +83,11 @@ pub struct AccessIdentity {
 /// A newly issued certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IssuedCertificate {
-    /// The certificate, DER.
+    /// The new certificate, DER.
     pub certificate: Bytes,
-    /// The certificate of the CA that signed it, DER.
+    /// The certificate of the CA that signed the new certificate, DER.
     pub authority: Bytes,
-    /// When it expires.
+    /// When the certificate expires.
     pub expires_at: Timestamp,
 }
 
@@ -99,24 +100,24 @@ pub struct AccessDecision {
     pub allowed: bool,
     /// The rule that decided. `None`: no rule matched, and access is denied by default.
     pub by: Option<DecidingRule>,
-    /// Access requires a reason.
+    /// Whether access requires a reason.
     pub reason_required: bool,
-    /// The identity was revoked and has no access at all.
+    /// Whether the identity was revoked, and therefore has no access at all.
     pub revoked: bool,
 }
 
-/// A rule and its position.
+/// The rule that decided an access check, and its position in its role.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DecidingRule {
-    /// The role that contains it.
+    /// The role that contains the rule.
     pub role: String,
-    /// The index in the role, starting with 0.
+    /// The index of the rule in its role, starting with 0.
     pub place: u32,
     /// The rule in text form, such as `allow read:app/`.
     pub text: String,
 }
 
-/// `rule 1 of role app (allow read:app/)`
+/// Formats the rule with its position: `rule 1 of role app (allow read:app/)`.
 impl fmt::Display for DecidingRule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let place = u64::from(self.place) + 1;
@@ -125,7 +126,7 @@ impl fmt::Display for DecidingRule {
 }
 
 impl Client {
-    /// Reads and changes the access policy.
+    /// Returns the client that reads and changes the access policy.
     pub fn access(&self) -> AccessClient {
         AccessClient {
             client: self.clone(),
@@ -150,7 +151,8 @@ impl AccessClient {
         self.write_role(name.into(), rules, false).await
     }
 
-    /// Creates a role. From cluster version 4, it is refused if the role exists; earlier clusters replace its rules.
+    /// Creates a role. From cluster version 4, the call is refused if the role exists. Earlier
+    /// clusters replace the role's rules.
     pub async fn create_role(
         &self,
         name: impl Into<String>,
@@ -203,7 +205,7 @@ impl AccessClient {
         Ok(())
     }
 
-    /// Deletes a role. It must not be granted to anyone.
+    /// Deletes a role. The role must not be granted to any identity.
     pub async fn remove_role(&self, name: impl Into<String>) -> Result<(), WriteError> {
         let write = self.client.begin_write();
         let request = v1::RoleRemoveRequest {
@@ -228,8 +230,8 @@ impl AccessClient {
             .collect())
     }
 
-    /// Grants roles to an identity (`client/NAME`) and removes others, atomically. Roles that it
-    /// already has, or does not have, are ignored.
+    /// Grants roles to an identity (`client/NAME`) and removes others, atomically. Adding a role
+    /// that the identity has, or removing one that it lacks, has no effect.
     pub async fn change_grant(
         &self,
         identity: impl Into<String>,
@@ -249,9 +251,11 @@ impl AccessClient {
         Ok(())
     }
 
-    /// Issues a certificate for `client/NAME` and the public key of a certificate request (PKCS
-    /// #10, DER). All other fields of the request are ignored. `validity: None`: one year. A shorter one is
-    /// [not renewed](Renewal::ByValidity).
+    /// Issues a certificate for `client/NAME` and the public key of a certificate request (PKCS#10,
+    /// DER). All other fields of the request are ignored.
+    ///
+    /// The default validity is one year. A certificate with a shorter validity is [not
+    /// renewed](Renewal::ByValidity).
     pub async fn issue(
         &self,
         name: impl Into<String>,
@@ -315,7 +319,8 @@ impl AccessClient {
         })
     }
 
-    /// The parts of a range in which this client has a capability, in order. Each can be requested as a whole.
+    /// Returns the parts of a range in which this client has a capability, in order. The client can
+    /// request each part as a whole.
     pub async fn allowed(
         &self,
         capability: Capability,

@@ -18,10 +18,10 @@ use crate::{
     WriteError, transport::attempt::Attempt,
 };
 
-/// Sets up alerts. Created by [`Client::alerts`].
+/// Sets up the receivers and the rules of alerts. Created by [`Client::alerts`].
 ///
 /// ```no_run
-/// use holdfast_client::{AlertReceiver, AlertRule, Client, ReceiverKind, Severity};
+/// use holdfast_client::{Client, admin::{AlertReceiver, AlertRule, ReceiverKind, Severity}};
 ///
 /// # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
 /// let name = "on-call".parse()?;
@@ -40,23 +40,23 @@ pub struct AlertsClient {
     client: Client,
 }
 
-/// A receiver without its credentials.
+/// The status of a receiver of alerts, without its credentials.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ReceiverStatus {
-    /// Its name.
+    /// The name of the receiver.
     pub name: String,
-    /// Its kind, and its host or command.
+    /// The kind of the receiver, and its host or command.
     pub destination: String,
-    /// Whether it is stored as a secret.
+    /// Whether the receiver is stored as a secret.
     pub is_secret: bool,
-    /// The rule in use.
+    /// The rule that selects the receiver's findings.
     pub rule: AlertRule,
-    /// When it last got a notification, in cluster time.
+    /// When the receiver last got a notification, in cluster time.
     pub delivered_at: Option<Timestamp>,
-    /// Why the last delivery failed, or what is wrong with its settings.
+    /// Why the last delivery failed, or what is wrong with the receiver's settings.
     pub problem: Option<String>,
-    /// When its [silence](AlertsClient::silence) ends, in cluster time.
+    /// When the receiver's [silence](AlertsClient::silence) ends, in cluster time.
     pub silenced_until: Option<Timestamp>,
 }
 
@@ -64,9 +64,9 @@ pub struct ReceiverStatus {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TestDelivery {
-    /// The node that sent it.
+    /// The node that sent the test notification.
     pub node: String,
-    /// Why it was not delivered.
+    /// Why the notification was not delivered; `None`: it was delivered.
     pub problem: Option<String>,
 }
 
@@ -86,7 +86,7 @@ pub enum AlertError {
 }
 
 impl Client {
-    /// Sets up alerts.
+    /// Returns the client that sets up alerts.
     pub fn alerts(&self) -> AlertsClient {
         AlertsClient {
             client: self.clone(),
@@ -95,7 +95,8 @@ impl Client {
 }
 
 impl AlertsClient {
-    /// Adds or replaces a receiver, and keeps its rule. One with credentials is stored as a secret.
+    /// Adds or replaces a receiver, and keeps its rule. A receiver with credentials is stored as a
+    /// secret.
     pub async fn set_receiver(
         &self,
         name: &ReceiverName,
@@ -148,8 +149,8 @@ impl AlertsClient {
         self.change(name, [put]).await
     }
 
-    /// Holds back the notifications of a receiver for 1 s to 30 days from now, instead of any earlier silence. What
-    /// still holds at the end is sent then.
+    /// Holds back the notifications of a receiver for 1 s to 30 days from now. This replaces any
+    /// earlier silence. Findings that still exist at the end are sent then.
     pub async fn silence(&self, name: &ReceiverName, length: Duration) -> Result<(), AlertError> {
         if !(Duration::from_secs(1)..=ReceiverName::MAX_SILENCE).contains(&length) {
             return Err(invalid("a silence must last 1s to 30d"));

@@ -23,7 +23,7 @@ use crate::{
 /// Reads and verifies the nodes' audit logs. Created by [`Client::audit`].
 ///
 /// ```no_run
-/// use holdfast_client::{AuditFrom, Client, NodeId};
+/// use holdfast_client::{Client, admin::{AuditFrom, NodeId}};
 ///
 /// # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
 /// let mut tail = client.audit().tail(NodeId(1), AuditFrom::Oldest, false);
@@ -42,28 +42,28 @@ pub struct AuditClient {
     pub(crate) client: Client,
 }
 
-/// The records to read.
+/// Where [`AuditClient::tail`] starts to read an audit log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum AuditFrom {
-    /// All retained records.
+    /// Start with the oldest retained record.
     #[default]
     Oldest,
-    /// Records from this sequence number on.
+    /// Start with the record that has this sequence number.
     Sequence(u64),
-    /// This many of the latest records.
+    /// Start with this many of the latest records.
     Last(u64),
 }
 
 /// The result of verifying a member's audit log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuditReport {
-    /// The member.
+    /// The member whose log was verified.
     pub member: NodeId,
-    /// Its name.
+    /// The name of the member.
     pub name: String,
-    /// The oldest retained record; 0: there is none.
+    /// The sequence number of the oldest retained record; 0: there is none.
     pub first: u64,
-    /// The latest record.
+    /// The sequence number of the latest record.
     pub last: u64,
     /// The hash chain's value after the latest record.
     pub head: Vec<u8>,
@@ -73,24 +73,24 @@ pub struct AuditReport {
     pub segments: u64,
     /// The number of matching anchors.
     pub anchors: u64,
-    /// The latest anchored record; 0: none.
+    /// The sequence number of the latest anchored record; 0: none.
     pub anchored: u64,
-    /// Problems found; empty: none.
+    /// The problems that the verification has found; empty: none.
     pub damages: Vec<AuditDamage>,
-    /// Why the log could not be verified; empty: it was.
+    /// Why the log could not be verified; empty: it was verified.
     pub unchecked: String,
 }
 
 /// A problem with an audit log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuditDamage {
-    /// `truncated`, `edited`, `missing`, `newer`, `unreadable`.
+    /// The kind of the problem: `truncated`, `edited`, `missing`, `newer` or `unreadable`.
     pub kind: &'static str,
-    /// The first affected record.
+    /// The sequence number of the first affected record.
     pub sequence: u64,
     /// The affected file; empty: none.
     pub segment: String,
-    /// A description.
+    /// A description of the problem.
     pub message: String,
 }
 
@@ -105,7 +105,7 @@ pub struct AuditTail {
 }
 
 impl Client {
-    /// Reads and verifies the nodes' audit logs.
+    /// Returns the client that reads and verifies the nodes' audit logs.
     pub fn audit(&self) -> AuditClient {
         AuditClient {
             client: self.clone(),
@@ -114,7 +114,7 @@ impl Client {
 }
 
 impl AuditClient {
-    /// Reads the records of a member; with `follow`, also future ones.
+    /// Reads the audit records of a member. With `follow`, the stream also delivers future records.
     pub fn tail(&self, member: NodeId, from: AuditFrom, follow: bool) -> AuditTail {
         let (from, last) = match from {
             AuditFrom::Oldest => (0, 0),
@@ -152,12 +152,13 @@ impl AuditClient {
 }
 
 impl AuditTail {
-    /// Which records may be missing, if those so far came from a copy of the member's log. Returned once.
+    /// Describes which records may be missing, if the records so far came from a copy of the
+    /// member's log. Each description is returned once.
     pub fn take_gap(&mut self) -> Option<String> {
         self.gap.take()
     }
 
-    /// Waits for the next records; `None`: the end of the log, without `follow`.
+    /// Waits for the next records. Without `follow`, returns `None` at the end of the log.
     pub async fn next(&mut self) -> Result<Option<Vec<AuditRecord>>, ReadError> {
         loop {
             match self.receive().await {

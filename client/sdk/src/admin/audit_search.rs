@@ -17,22 +17,23 @@ use crate::{
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct AuditFilter {
-    /// From this time on.
+    /// Select only the records from this time on.
     pub since: Option<Timestamp>,
-    /// Before this time.
+    /// Select only the records before this time.
     pub until: Option<Timestamp>,
-    /// `client/NAME` or `node/NAME`.
+    /// Select only the records of this identity: `client/NAME` or `node/NAME`.
     pub identity: String,
-    /// The beginning of the target.
+    /// Select only the records whose target begins with these bytes.
     pub prefix: Vec<u8>,
-    /// A part of the act in any case, such as `reveal`.
+    /// Select only the records whose action contains this text, such as `reveal`. Case does not
+    /// matter.
     pub action: String,
 }
 
-/// The results of a search, oldest first.
+/// The results of a search in the audit logs, oldest first. Created by [`AuditClient::search`].
 ///
 /// ```no_run
-/// use holdfast_client::{AuditFilter, Client};
+/// use holdfast_client::{Client, admin::AuditFilter};
 ///
 /// # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
 /// let mut filter = AuditFilter::default();
@@ -89,7 +90,8 @@ impl AuditClient {
 }
 
 impl AuditSearch {
-    /// The next records; `None`: the end. After an error the results are incomplete.
+    /// Waits for the next records, and returns `None` at the end. After an error, the results are
+    /// incomplete.
     pub async fn next(&mut self) -> Result<Option<Vec<AuditRecord>>, ReadError> {
         let failed = |status: tonic::Status| {
             let why = format!(
@@ -123,7 +125,8 @@ impl AuditSearch {
         &self.names
     }
 
-    /// At the end: which records are missing or damaged, or may be.
+    /// Describes the records that are or may be missing or damaged. Call this method after the
+    /// search has ended.
     pub fn gaps(&self) -> &[String] {
         &self.gaps
     }

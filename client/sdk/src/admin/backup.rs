@@ -44,33 +44,33 @@ pub struct BackupClient {
 /// A backup, as described by its header. Use [`BackupClient::verify`] to check the content.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BackupFile {
-    /// The member that stores it.
+    /// The member that stores the backup.
     pub member: NodeId,
-    /// The member's name.
+    /// The name of the member that stores the backup.
     pub member_name: String,
-    /// The file name.
+    /// The name of the backup file.
     pub name: String,
-    /// The file size.
+    /// The size of the backup file, in bytes.
     pub bytes: u64,
-    /// When it was created, in cluster time.
+    /// When the backup was created, in cluster time.
     pub at: Timestamp,
-    /// The last log index that it includes.
+    /// The last log index that the backup includes.
     pub index: u64,
-    /// The latest revision that it includes; 0: the store was empty.
+    /// The latest revision that the backup includes; 0: the store was empty.
     pub revision: u64,
-    /// The number of keys.
+    /// The number of keys in the backup.
     pub keys: u64,
-    /// Whether it is encrypted.
+    /// Whether the backup is encrypted.
     pub sealed: bool,
-    /// Whether it was created by the schedule and not on request.
+    /// Whether the backup was created by the schedule, and not on request.
     pub scheduled: bool,
-    /// The latest keyring epoch that it includes; 0: none.
+    /// The latest keyring epoch that the backup includes; 0: none.
     pub epoch: u64,
-    /// The hash of the state.
+    /// The hash of the state in the backup.
     pub state_hash: Vec<u8>,
-    /// The id of the cluster that created it.
+    /// The id of the cluster that created the backup.
     pub cluster: String,
-    /// Why the header cannot be read; empty: it can.
+    /// Why the header of the backup cannot be read; empty: it can be read.
     pub problem: String,
 }
 
@@ -79,33 +79,33 @@ pub struct BackupFile {
 pub struct Backups {
     /// The id of this cluster. Backups with another id are from before a restore.
     pub cluster: String,
-    /// Newest first.
+    /// The backups, newest first.
     pub backups: Vec<BackupFile>,
-    /// Members that did not respond, with the reason.
+    /// The members that did not respond, each with the reason.
     pub problems: Vec<String>,
 }
 
 /// A newly created backup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MadeBackup {
-    /// The backup.
+    /// The description of the new backup.
     pub backup: BackupFile,
-    /// How long it took.
+    /// How long it took to create the backup.
     pub took: Duration,
 }
 
 /// A successfully verified backup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VerifiedBackup {
-    /// The backup.
+    /// The description of the verified backup.
     pub backup: BackupFile,
-    /// The number of keys.
+    /// The number of keys in the backup.
     pub keys: u64,
-    /// The number of older versions.
+    /// The number of older versions in the backup.
     pub past_rows: u64,
     /// The hash of the restored state, which equals the one in the header.
     pub state_hash: Vec<u8>,
-    /// How long it took.
+    /// How long the verification took.
     pub took: Duration,
 }
 
@@ -116,7 +116,7 @@ pub struct FetchedBackup {
 }
 
 impl Client {
-    /// Creates and reads backups.
+    /// Returns the client that creates and reads backups.
     pub fn backups(&self) -> BackupClient {
         BackupClient {
             client: self.clone(),
@@ -247,7 +247,7 @@ fn patient(mut call: Call) -> Call {
 }
 
 impl FetchedBackup {
-    /// Waits for the next part; `None`: the end of the file.
+    /// Waits for the next part of the backup file, and returns `None` at its end.
     pub async fn next(&mut self) -> Result<Option<Bytes>, ReadError> {
         match self.stream.message().await {
             Ok(part) => Ok(part.map(|part| part.data)),

@@ -9,7 +9,7 @@ use crate::{Context, IssuedCertificate, Secret};
 /// The private key of a new client, and the request for its certificate. The key never leaves the program.
 ///
 /// ```no_run
-/// use holdfast_client::{Client, ClientKey};
+/// use holdfast_client::{Client, admin::ClientKey};
 ///
 /// # async fn example(admin: Client) -> Result<(), Box<dyn std::error::Error>> {
 /// let key = ClientKey::generate();
@@ -25,7 +25,7 @@ pub struct ClientKey {
 }
 
 impl ClientKey {
-    /// A new key on the curve P-256, which all TLS libraries know.
+    /// Generates a key on the curve P-256, which all TLS libraries support.
     pub fn generate() -> Self {
         let pair = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
             .expect("the system provides random numbers");
@@ -58,17 +58,18 @@ impl ClientKey {
 }
 
 impl IssuedCertificate {
-    /// The certificate, PEM.
+    /// The issued certificate, PEM.
     pub fn certificate_pem(&self) -> String {
         pem("CERTIFICATE", &self.certificate)
     }
 
-    /// The CA that signed it, PEM.
+    /// The certificate of the CA that signed the issued certificate, PEM.
     pub fn authority_pem(&self) -> String {
         pem("CERTIFICATE", &self.authority)
     }
 
-    /// A context for the new client. `cluster` and `endpoints` are those of the client that issued the certificate.
+    /// Creates a context for the new client. Take `cluster` and `endpoints` from the client that
+    /// issued the certificate.
     pub fn context(
         &self,
         key: &ClientKey,

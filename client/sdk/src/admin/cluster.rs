@@ -23,7 +23,7 @@ use crate::{
 /// ```no_run
 /// use std::time::Duration;
 ///
-/// use holdfast_client::{Client, Role};
+/// use holdfast_client::{Client, admin::Role};
 ///
 /// # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
 /// let status = client.cluster().status().await?;
@@ -32,8 +32,9 @@ use crate::{
 ///     println!("{} {}", member.name, member.address);
 /// }
 ///
+/// # fn send_to_new_node(token: &str) {}
 /// let token = client.cluster().create_token(Role::Voter, Duration::from_secs(3600), None).await?;
-/// println!("kvd join {}", token.token);
+/// send_to_new_node(&token.token);
 /// # Ok(()) }
 /// ```
 #[derive(Clone, Debug)]
@@ -45,11 +46,11 @@ pub struct ClusterClient {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Role {
-    /// Votes and counts towards the majority.
+    /// A member that votes and counts towards the majority.
     Voter,
-    /// Receives the log but does not vote.
+    /// A member that receives the log but does not vote.
     Learner,
-    /// Votes and stores the encrypted log. Has no keys and serves no clients.
+    /// A member that votes and stores the encrypted log. It has no keys and serves no clients.
     Witness,
     /// A learner with everything that a recovery needs, usually at a second site.
     Standby,
@@ -58,35 +59,35 @@ pub enum Role {
 /// A cluster member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// Its id, which is never reused.
+    /// The id of the member, which is never reused.
     pub id: NodeId,
-    /// Its name.
+    /// The name of the member.
     pub name: String,
-    /// `HOST:PORT` for clients and peers.
+    /// The address of the member for clients and peers: `HOST:PORT`.
     pub address: String,
-    /// Its role.
+    /// The role of the member.
     pub role: Role,
-    /// When it joined, in cluster time.
+    /// When the member joined, in cluster time.
     pub joined_at: Timestamp,
 }
 
 /// The members of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Members {
-    /// Ordered by id.
+    /// The current members, ordered by id.
     pub members: Vec<Member>,
-    /// The leader; `None`: not known.
+    /// The id of the leader; `None`: not known.
     pub leader: Option<NodeId>,
-    /// Former members, ordered by id.
+    /// The former members, ordered by id.
     pub removed: Vec<Member>,
 }
 
 /// A token with which one new node can join.
 #[derive(Clone, PartialEq, Eq)]
 pub struct JoinToken {
-    /// The value for `kvd join --token`. A secret.
+    /// The text of the token, as `kvd join --token` takes it. Keep it secret.
     pub token: String,
-    /// When it expires, in cluster time.
+    /// When the token expires, in cluster time.
     pub expires_at: Timestamp,
 }
 
@@ -99,7 +100,7 @@ impl std::fmt::Debug for JoinToken {
 }
 
 impl Client {
-    /// Administers the cluster.
+    /// Returns the client that administers the members, the leadership and the CA of the cluster.
     pub fn cluster(&self) -> ClusterClient {
         ClusterClient {
             client: self.clone(),
@@ -108,7 +109,8 @@ impl Client {
 }
 
 impl ClusterClient {
-    /// Returns the status as seen by the first node that responds. Needs no majority.
+    /// Returns the status of the cluster, as seen by the first node that responds. Needs no
+    /// majority.
     pub async fn status(&self) -> Result<Status, ReadError> {
         let request = v1::StatusRequest { local: false };
         let rpc = async |attempt: Attempt, request| attempt.cluster().status(request).await;
@@ -116,8 +118,9 @@ impl ClusterClient {
         Ok(Status::from_wire(response.message))
     }
 
-    /// Returns what people need to know about the cluster apart from its [status](Self::status). Empty without a role, and
-    /// from older nodes.
+    /// Returns the cluster's name for people, its version, and notices that its
+    /// [status](Self::status) lacks. The result is empty for a client without a role, and from
+    /// older nodes.
     pub async fn info(&self) -> Result<ClusterInfo, ReadError> {
         let request = v1::StatusRequest { local: true };
         let rpc = async |attempt: Attempt, request| attempt.cluster().status(request).await;
@@ -140,7 +143,8 @@ impl ClusterClient {
         self.ask_local(node).await
     }
 
-    /// Returns the own status of each known node, requested concurrently.
+    /// Asks all known nodes concurrently for their own status, and returns each result with the
+    /// node's endpoint.
     pub async fn status_each(&self) -> Vec<(String, Result<Status, ReadError>)> {
         let nodes = self.client.nodes();
         let mut each = self.ask_each(&nodes.all()).await;
@@ -185,7 +189,7 @@ impl ClusterClient {
         }
     }
 
-    /// Lists the members.
+    /// Lists the members of the cluster.
     pub async fn member_list(&self) -> Result<Members, ReadError> {
         let rpc = async |attempt: Attempt, request| attempt.cluster().member_list(request).await;
         let response = self
@@ -209,8 +213,8 @@ impl ClusterClient {
         })
     }
 
-    /// Creates a token for one new node with this role. It expires after `ttl` (at most 7 days;
-    /// zero: one hour). With `name`, only a node with this name can use it.
+    /// Creates a token for one new node with this role. The token expires after `ttl`, which is at
+    /// most 7 days; zero means one hour. With `name`, only a node with this name can use the token.
     pub async fn create_token(
         &self,
         role: Role,
@@ -314,15 +318,18 @@ impl ClusterClient {
         ))
     }
 
-    /// Completes a rotation: CAs before this generation are no longer trusted. Fails unless this
-    /// client uses a certificate from the new CA, or an embedded replica. Returns the time of the change, in cluster time.
+    /// Completes a rotation of the cluster CA, so that CAs before this generation are no longer
+    /// trusted. Returns the time of the change, in cluster time.
     ///
-    /// Refused while other clients have only certificates from the old CA.
+    /// The call fails unless this client uses a certificate from the new CA, or an embedded
+    /// replica. It is also refused while other clients have only certificates from the old CA.
     pub async fn retire_authority(&self, generation: u64) -> Result<Timestamp, WriteError> {
         self.retire(generation, v1::Intent::Ordinary).await
     }
 
-    /// Like [`ClusterClient::retire_authority`], but those clients lose their access.
+    /// Completes a rotation of the cluster CA even if some clients have only certificates from the
+    /// old CA. Those clients lose their access. In all else, the call follows
+    /// [`ClusterClient::retire_authority`].
     pub async fn danger_cut_off_clients(&self, generation: u64) -> Result<Timestamp, WriteError> {
         self.retire(generation, v1::Intent::Deliberate).await
     }
@@ -346,7 +353,8 @@ impl ClusterClient {
         Ok(response.message)
     }
 
-    /// Transfers leadership; `None`: to the most up-to-date member. Returns the new leader.
+    /// Transfers the leadership to a member, or with `None` to the most up-to-date member. Returns
+    /// the new leader.
     pub async fn transfer_leader(&self, to: Option<NodeId>) -> Result<NodeId, WriteError> {
         let request = v1::TransferLeaderRequest {
             to: to.map_or(0, |id| id.0),

@@ -60,19 +60,19 @@ pub struct Fleet {
 /// The latest report of an instance about a subject.
 #[derive(Clone, Debug, PartialEq)]
 pub struct FleetEntry {
-    /// The report. Its age is as of the time it was sent.
+    /// The report that the instance has sent. Its age is as of the time at which it was sent.
     pub report: Report,
     /// The identity in the sender's certificate: `client/NAME`.
     pub identity: String,
-    /// The process, among those with the same identity.
+    /// The name of the instance, which distinguishes processes with the same identity.
     pub instance: String,
-    /// The name of its executable.
+    /// The name of the instance's executable.
     pub program: String,
-    /// The version of its SDK.
+    /// The version of the instance's SDK.
     pub version: String,
     /// When the latest report arrived, in cluster time.
     pub heard_at: Timestamp,
-    /// The time since then.
+    /// The time since the latest report arrived.
     pub heard: Duration,
     /// Since when the report is unchanged, in cluster time.
     pub since: Timestamp,
@@ -86,37 +86,38 @@ pub struct FleetEntry {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Standing {
-    /// It rejected the latest state.
+    /// The instance has rejected the latest state.
     Rejected,
-    /// No report for three minutes, so its state is not known.
+    /// The instance has sent no report for three minutes, so its state is not known.
     Stale,
-    /// It uses an older revision than the latest, without a reason.
+    /// The instance uses an older revision than the latest, and gives no reason.
     Behind,
-    /// It has not processed the latest state yet.
+    /// The instance has not processed the latest state yet.
     Pending,
-    /// An emergency override is active.
+    /// An emergency override is active on the instance.
     Overridden,
-    /// It uses the latest state but reports a problem.
+    /// The instance uses the latest state, but reports a problem.
     Troubled,
-    /// It uses the latest state.
+    /// The instance uses the latest state.
     Applied,
 }
 
 /// Selects reports to delete.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ForgetOptions {
-    /// Only those of this identity: `client/NAME`.
+    /// Delete only the reports of this identity: `client/NAME`.
     pub identity: Option<String>,
-    /// Only those of this instance.
+    /// Delete only the reports of this instance.
     pub instance: Option<String>,
-    /// Only those about this file set; `Some("")`: only those about configurations.
+    /// Delete only the reports about this file set; `Some("")`: only the reports about
+    /// configurations.
     pub set: Option<String>,
-    /// Only stale ones.
+    /// Delete only stale reports.
     pub stale: bool,
 }
 
 impl Client {
-    /// Reads the reports of the fleet.
+    /// Returns the client that reads the reports of service instances.
     pub fn fleet(&self) -> FleetClient {
         FleetClient {
             client: self.clone(),
@@ -130,7 +131,8 @@ impl FleetClient {
         self.list_with(prefix, Consistency::Linearizable).await
     }
 
-    /// Like [`FleetClient::list`], with a choice of consistency. A local read needs no majority.
+    /// Lists the latest reports about subjects whose prefix starts with `prefix`, with a choice of
+    /// consistency. A local read needs no majority.
     pub async fn list_with(
         &self,
         prefix: impl Into<Bytes>,
@@ -184,9 +186,11 @@ impl FleetClient {
         Ok(response.message.forgotten)
     }
 
-    /// Accepts the cluster's present state after all nodes have returned to an older one. Mirrors, configurations and
-    /// agents that know the lost history then replace their values, also those that start later. It does not apply to
-    /// later reverts. Needs `write` on the key `holdfast/revert-accepted`.
+    /// Accepts the cluster's present state after all nodes have returned to an older one.
+    ///
+    /// Mirrors, configurations and agents that know the lost history then replace their values,
+    /// even if they start later. The acceptance does not apply to later reverts. The caller needs
+    /// `write` on the key `holdfast/revert-accepted`.
     pub async fn accept_revert(&self) -> Result<Revision, WriteError> {
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         let now = Value::Integer(now.as_millis() as i64);
@@ -275,7 +279,7 @@ impl FleetEntry {
 }
 
 impl Standing {
-    /// The name of the status.
+    /// The name of the status in lower case.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Rejected => "rejected",

@@ -21,15 +21,17 @@ use crate::{ClusterClient, ReadError, Role, Status, error::Failure, transport::a
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ClusterHealth {
-    /// Members and limits.
+    /// The status of the cluster, with its members and limits.
     pub status: Status,
     /// The cluster's name for people. Empty from older nodes.
     pub name: String,
-    /// Most severe first. Without those about identities and prefixes that the caller may not list.
+    /// The findings, most severe first. Findings about identities and prefixes that the caller may
+    /// not list are left out.
     pub findings: Vec<Finding>,
-    /// One entry for each reachable node.
+    /// The number of requests at each reachable node.
     pub traffic: Vec<Traffic>,
-    /// For each member whose lag the leader knows: the age of the oldest write that it lacks.
+    /// The lag of each member, if the leader knows it: the age of the oldest write that the member
+    /// lacks.
     pub lags: Vec<(NodeId, Duration)>,
     /// When the cluster was last recovered.
     pub recovered_at: Option<Timestamp>,
@@ -38,21 +40,23 @@ pub struct ClusterHealth {
     pub assessments: Vec<Assessment>,
 }
 
-/// Something that needs attention. Id and subject together identify it.
+/// A condition of the cluster that needs attention. Its id and its subject together identify it.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 #[non_exhaustive]
 pub struct Finding {
-    /// Its kind: one of [`Finding::IDS`], or another one from a newer node. Older nodes know only `problem`.
+    /// The kind of the finding: one of [`Finding::IDS`], or another one from a newer node. Older
+    /// nodes know only `problem`.
     pub id: String,
-    /// How urgent it is.
+    /// How urgent the finding is.
     pub severity: Severity,
-    /// A node, certificate, prefix or receiver, or `cluster`.
+    /// What the finding is about: a node, certificate, prefix or receiver, or `cluster`.
     pub subject: String,
-    /// When the responding node first saw it, in cluster time.
+    /// When the responding node first saw the finding, in cluster time.
     pub since: Timestamp,
-    /// What is wrong. It names none of Holdfast's tools, so a product can show it to its customers.
+    /// A description of what is wrong. It names none of Holdfast's tools, so a product can show it
+    /// to its customers.
     pub description: String,
-    /// The command that solves it, or that shows its cause.
+    /// The command that solves the problem, or that shows its cause.
     pub solution: String,
 }
 
@@ -60,19 +64,20 @@ pub struct Finding {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Traffic {
-    /// The node.
+    /// The node that has received the requests.
     pub node: NodeId,
-    /// Number of reads.
+    /// The number of reads.
     pub reads: u64,
-    /// Number of writes and transactions.
+    /// The number of writes and transactions.
     pub writes: u64,
 }
 
 impl ClusterClient {
-    /// Returns the status with everything that needs attention. Needs no majority.
+    /// Returns the status of the cluster with everything that needs attention. Needs no majority.
     ///
-    /// If the node that responds has failed, was removed, is a standby without a leader or is older than others, one of
-    /// those is asked. If there is none, an older node provides just [`Status::problems`] as findings, as does an agent that allows only the status.
+    /// The client asks the other nodes if the first one has failed, was removed, is a standby
+    /// without a leader, or is older than others. If only an older node responds, the findings are
+    /// just its [`Status::problems`]. The same holds for an agent that allows only the status.
     pub async fn health(&self) -> Result<ClusterHealth, ReadError> {
         let first = match self.client.call(self.client.read_call(), ask).await {
             Ok(response) => Some(response.message),

@@ -14,10 +14,11 @@ use crate::{Client, ReadError, WriteError, transport::attempt::Attempt};
 /// use holdfast_client::Client;
 ///
 /// # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
+/// # fn give_to_one_person(share: &str) {}
 /// if client.keyring().status().await?.epoch == 0 {
 ///     // Once for each cluster. Any two of the three shares restore the secrets of a backup.
 ///     for share in client.keyring().create_recovery(3, 2).await? {
-///         println!("give this to one person: {}", share.expose());
+///         give_to_one_person(share.expose());
 ///     }
 /// }
 /// # Ok(()) }
@@ -40,7 +41,7 @@ pub struct KeyringStatus {
     pub holders: Vec<HolderStatus>,
     /// The number of readable secret versions.
     pub secrets: u64,
-    /// The number of those that use the current epoch.
+    /// The number of readable secret versions that use the current epoch.
     pub rewrapped: u64,
     /// Descriptions of current problems, most severe first.
     pub problems: Vec<String>,
@@ -51,77 +52,78 @@ pub struct KeyringStatus {
 pub struct EpochStatus {
     /// The epoch's number.
     pub epoch: u64,
-    /// When it was created, in cluster time.
+    /// When the epoch was created, in cluster time.
     pub at: Timestamp,
-    /// Who created it.
+    /// The identity that created the epoch.
     pub author: String,
-    /// The reason given.
+    /// The reason that was given for the epoch.
     pub reason: String,
-    /// The number of secret versions that use it.
+    /// The number of secret versions that use the epoch.
     pub secrets: u64,
-    /// The members that received its key.
+    /// The members that received the epoch's key.
     pub holders: Vec<NodeId>,
 }
 
 /// The public part of a recovery key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecoveryKey {
-    /// The id of its set of shares.
+    /// The id of the recovery key's set of shares.
     pub set: Bytes,
-    /// The public key.
+    /// The public half of the recovery key.
     pub public_key: Bytes,
-    /// The number of shares.
+    /// The number of shares that the recovery key was split into.
     pub shares: u32,
     /// The number of shares required for a recovery.
     pub threshold: u32,
-    /// When it was registered, in cluster time.
+    /// When the recovery key was registered, in cluster time.
     pub at: Timestamp,
-    /// When its shares were verified; `None`: not yet, and writing secrets is refused.
+    /// When the shares were verified; `None`: not yet, and writing secrets is refused.
     pub verified_at: Option<Timestamp>,
-    /// Who registered it.
+    /// The identity that registered the recovery key.
     pub author: String,
 }
 
 /// A member's access to the keyring.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HolderStatus {
-    /// The member.
+    /// The id of the member.
     pub member: NodeId,
-    /// Its name.
+    /// The name of the member.
     pub name: String,
-    /// Whether the current epoch's key was encrypted for it.
+    /// Whether the current epoch's key was encrypted for the member.
     pub wrapped: bool,
-    /// Whether it recently proved that it can decrypt the key.
+    /// Whether the member has recently proved that it can decrypt the current epoch's key.
     pub opens: bool,
-    /// When it did so, in cluster time; `None`: never.
+    /// When the member last proved that it can decrypt the key, in cluster time; `None`: never.
     pub opened_at: Option<Timestamp>,
-    /// What protects its own key: `file`, `passphrase` or `systemd`.
+    /// What protects the member's own key: `file`, `passphrase` or `systemd`.
     pub protector: String,
-    /// What this protection does and does not prevent.
+    /// A description of what the [protector](Self::protector) does and does not prevent.
     pub protects: String,
-    /// A description of its problem; empty: none.
+    /// A description of the member's problem with the keyring; empty: none.
     pub problem: String,
 }
 
 /// A recovery key created by the caller, without its private half.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewRecovery {
-    /// The id of its set of shares.
+    /// The id of the recovery key's set of shares.
     pub set: Bytes,
-    /// The public key.
+    /// The public half of the recovery key.
     pub public_key: Bytes,
-    /// The number of shares.
+    /// The number of shares that the recovery key was split into.
     pub shares: u32,
     /// The number of shares required for a recovery.
     pub threshold: u32,
-    /// The set that it replaces; `None`: there must not be one yet.
+    /// The id of the set of shares that the new key replaces; `None`: there must be no recovery key
+    /// yet.
     pub replaces: Option<Bytes>,
 }
 
 /// A challenge that proves that the shares of a recovery key work.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecoveryChallenge {
-    /// Random; expires after a few minutes.
+    /// The random bytes of the challenge, which expires after a few minutes.
     pub challenge: Bytes,
     /// The cluster id that encrypted envelopes are bound to.
     pub lineage: String,
@@ -131,12 +133,12 @@ pub struct RecoveryChallenge {
     pub recovery_wrap: Bytes,
     /// A check value to recognise the epoch's key.
     pub check: Bytes,
-    /// The recovery key.
+    /// The recovery key whose shares the challenge tests.
     pub recovery: RecoveryKey,
 }
 
 impl Client {
-    /// Administers the keyring.
+    /// Returns the client that administers the keyring.
     pub fn keyring(&self) -> KeyringClient {
         KeyringClient {
             client: self.clone(),
@@ -164,7 +166,11 @@ impl KeyringClient {
         })
     }
 
-    /// Registers a recovery key and creates a new epoch that it can decrypt. Returns the epoch.
+    /// Registers a recovery key and creates a new epoch that this key can decrypt. Returns the
+    /// epoch.
+    ///
+    /// [`KeyringClient::create_recovery`] creates, registers and verifies the first recovery key in
+    /// one call.
     pub async fn init_recovery(&self, new: NewRecovery) -> Result<u64, WriteError> {
         self.init_recovery_as(new, None).await
     }
@@ -210,7 +216,7 @@ impl KeyringClient {
         })
     }
 
-    /// Answers a challenge. From then on, secrets can be written.
+    /// Answers a challenge for the recovery key. From then on, secrets can be written.
     pub async fn verify_recovery(
         &self,
         challenge: impl Into<Bytes>,
@@ -259,7 +265,7 @@ impl KeyringStatus {
         self.epoch > 0 && self.recovery.as_ref().is_some_and(verified)
     }
 
-    /// Whether some versions still use an older epoch.
+    /// Whether some secret versions still use an older epoch.
     pub fn is_rotating(&self) -> bool {
         self.rewrapped < self.secrets
     }

@@ -6,12 +6,16 @@ use holdfast_seal::{Check, Epoch, EscrowProof, Lineage, OsRandom, RecoveryKey, S
 use crate::{KeyringClient, NewRecovery, RecoveryChallenge, Secret, WriteError};
 
 impl KeyringClient {
-    /// Creates the recovery key for secrets, split into shares, and verifies that they work. From then on the cluster accepts
-    /// secrets. Any `threshold` of the returned shares restore the secrets of a backup if all nodes are lost, so store each
-    /// of them in another place. Fails if there is a recovery key already.
+    /// Creates the recovery key for secrets, splits it into shares, and verifies that they work.
+    /// From then on, the cluster accepts secrets. The call fails if there is a recovery key
+    /// already.
     ///
-    /// If the program ends before it has stored the shares, they are lost, and only `kvctl keyring init-recovery --replace`
-    /// helps. So a program with a replica should use `Embedded::recovery_secret`, and an operator `kvctl keyring init-recovery`.
+    /// If all nodes are lost, any `threshold` of the returned shares restore the secrets of a
+    /// backup. Store each share in a different place.
+    ///
+    /// If the program ends before it has stored the shares, they are lost, and an operator must
+    /// replace the key with `kvctl keyring init-recovery --replace`. So a program with a replica
+    /// should use `Embedded::recovery_secret`, and an operator `kvctl keyring init-recovery`.
     pub async fn create_recovery(
         &self,
         shares: u8,

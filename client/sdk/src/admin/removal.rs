@@ -7,49 +7,51 @@ use crate::Member;
 /// A removed member and the data on its disk, which must be considered exposed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Removal {
-    /// The member.
+    /// The member that was removed.
     pub member: Member,
-    /// When it was removed, in cluster time. `None`: removed by an older version that did not
-    /// record it.
+    /// When the member was removed, in cluster time. `None`: an older version removed it, and did
+    /// not record the time.
     pub at: Option<Timestamp>,
-    /// The latest revision at that time. The member received nothing newer.
+    /// The latest revision at the time of the removal. The member received nothing newer.
     pub revision: u64,
-    /// When the leader last heard from it, in cluster time. `None`: not known.
+    /// When the leader last heard from the member, in cluster time. `None`: not known.
     pub heard: Option<Timestamp>,
-    /// Whether it has the cluster CA's key and could issue certificates.
+    /// Whether the member has the cluster CA's key and could issue certificates.
     pub held_authority: bool,
-    /// The latest keyring epoch that it can decrypt, and with it all earlier ones. `None`: none.
+    /// The latest keyring epoch that the member can decrypt, and with it all earlier ones. `None`:
+    /// it can decrypt none.
     pub newest_held: Option<u64>,
     /// The current epoch; `None`: no information about the keyring.
     pub epoch: Option<u64>,
-    /// The secrets it could read, ordered by key.
+    /// The secrets that the member could read, ordered by key.
     pub secrets: Vec<ReadableSecret>,
     /// Secrets with versions that were destroyed since, ordered by key. The cluster cannot read
     /// them any more, but the member's disk may still have their encryption keys.
     pub destroyed: Vec<DestroyedSecret>,
     /// The number of secret versions in the store.
     pub versions: u64,
-    /// The number of those that still use older epochs. They are re-encrypted in the background.
+    /// The number of secret versions that still use older epochs. They are re-encrypted in the
+    /// background.
     pub to_rewrap: u64,
 }
 
 /// A secret that a removed member could read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReadableSecret {
-    /// The key.
+    /// The key of the secret.
     pub key: Key,
-    /// The readable versions, newest first.
+    /// The revisions of the versions that the member could read, newest first.
     pub revisions: Vec<u64>,
-    /// Whether it has a newer value, which the member never received.
+    /// Whether the secret has a newer value, which the member never received.
     pub changed_since: bool,
 }
 
 /// A secret of which a removed member may know destroyed versions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DestroyedSecret {
-    /// The key.
+    /// The key of the secret.
     pub key: Key,
-    /// The destroyed versions, newest first.
+    /// The revisions of the destroyed versions, newest first.
     pub revisions: Vec<u64>,
 }
 
@@ -91,7 +93,8 @@ impl Removal {
 }
 
 impl ReadableSecret {
-    /// Creates one with these versions.
+    /// Creates the record of a secret whose versions at these revisions a removed member could
+    /// read.
     pub fn new(key: Key, revisions: Vec<u64>, changed_since: bool) -> Self {
         Self {
             key,
@@ -102,7 +105,7 @@ impl ReadableSecret {
 }
 
 impl DestroyedSecret {
-    /// Creates one with these destroyed versions.
+    /// Creates the record of a secret whose versions at these revisions were destroyed.
     pub fn new(key: Key, revisions: Vec<u64>) -> Self {
         Self { key, revisions }
     }

@@ -8,9 +8,9 @@ use crate::Removal;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ClusterCa {
-    /// The certificate of the CA in use, PEM. During a rotation that of the old CA.
+    /// The certificate of the CA in use, PEM. During a rotation, this is the old CA.
     pub certificate: String,
-    /// The progress of its replacement; `None`: it is not being replaced.
+    /// The progress of the CA's replacement; `None`: the CA is not being replaced.
     pub rotation: Option<Rotation>,
 }
 
@@ -35,18 +35,18 @@ pub struct Rotation {
     /// The caller's new certificate for its existing key, PEM. `None`: another client started the
     /// rotation, and only that client gets one.
     pub cert: Option<String>,
-    /// Who started the rotation.
+    /// The identity that started the rotation.
     pub asked_by: String,
-    /// When it started, in cluster time.
+    /// When the rotation started, in cluster time.
     pub asked_at: Timestamp,
     /// When the old CA stopped being trusted; `None`: both are trusted.
     pub retired_at: Option<Timestamp>,
-    /// Members with a certificate from the new CA.
+    /// The members that have a certificate from the new CA.
     pub taken: Vec<NodeId>,
-    /// Members that do not respond. They get one when they are back.
+    /// The members that do not respond. They get a certificate from the new CA when they are back.
     pub away: Vec<NodeId>,
-    /// Clients that used a certificate from the old CA since the rotation started. In a planned
-    /// rotation also clients that have no newer certificate.
+    /// The clients that have used a certificate from the old CA since the rotation started. A
+    /// planned rotation also lists the clients that have no newer certificate.
     pub clients_to_renew: Vec<String>,
 }
 

@@ -8,9 +8,10 @@ use super::cluster::Member;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ClusterInfo {
-    /// The name for people, as given to `kvd init`.
+    /// The cluster's name for people, as given to `kvd init`.
     pub name: String,
-    /// What becomes a problem if nobody acts, such as certificates that expire soon.
+    /// Descriptions of what will become a problem without action, such as certificates that expire
+    /// soon.
     pub notices: Vec<String>,
     /// The cluster version, which rises when all members support it. 0: some run a release before 0.2.
     pub version: u32,
@@ -19,38 +20,38 @@ pub struct ClusterInfo {
 /// The status of a member, as seen by the responding node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberStatus {
-    /// The member.
+    /// The member that this status describes.
     pub member: Member,
-    /// Whether it is the leader.
+    /// Whether the member is the leader.
     pub leader: bool,
-    /// Whether it responded.
+    /// Whether the member responded.
     pub reachable: bool,
-    /// The last applied log index.
+    /// The last log index that the member has applied.
     pub applied: u64,
-    /// The number of log entries behind the leader.
+    /// The number of log entries by which the member is behind the leader.
     pub lag: u64,
-    /// Its latest revision.
+    /// The member's latest revision.
     pub revision: u64,
-    /// The hash of its state at `applied`.
+    /// The hash of the member's state at the log index `applied`.
     pub state_hash: Vec<u8>,
-    /// The version of its program.
+    /// The version of the member's program.
     pub version: String,
-    /// A description of its problem; empty: none.
+    /// A description of the member's problem; empty: none.
     pub problem: String,
-    /// When its latest backup was created, in cluster time; `None`: it has none.
+    /// When the member's latest backup was created, in cluster time; `None`: it has none.
     pub backup_at: Option<Timestamp>,
 }
 
 /// A limit and its current use.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limit {
-    /// What is limited.
+    /// The name of what is limited.
     pub name: String,
-    /// Current use; 0 for limits on the size of a single item.
+    /// The current use; 0 for limits on the size of a single item.
     pub used: u64,
-    /// The maximum.
+    /// The maximum that the limit allows.
     pub most: u64,
-    /// The unit of both numbers.
+    /// The unit of `used` and `most`.
     pub unit: String,
 }
 
@@ -61,27 +62,27 @@ pub struct Status {
     pub cluster: String,
     /// The responding node.
     pub node: NodeId,
-    /// Its Raft term.
+    /// The Raft term of the responding node.
     pub term: u64,
-    /// Its latest revision; 0: the store is empty.
+    /// The latest revision of the responding node; 0: the store is empty.
     pub revision: u64,
-    /// The leader; `None`: not known.
+    /// The id of the leader; `None`: not known.
     pub leader: Option<NodeId>,
     /// The status of each member.
     pub members: Vec<MemberStatus>,
-    /// Limits and their current use.
+    /// The cluster's limits and their current use.
     pub limits: Vec<Limit>,
-    /// The number of keys.
+    /// The number of keys in the store.
     pub keys: u64,
-    /// History before this revision was compacted.
+    /// The revision before which the history was compacted.
     pub compacted: u64,
     /// The number of leases.
     pub leases: u64,
-    /// The size of the state in memory.
+    /// The size of the state in memory, in bytes.
     pub state_bytes: u64,
     /// The number of older versions on disk.
     pub past_rows: u64,
-    /// The state of the version history: "ready", "rebuilding 42 %".
+    /// The state of the version history, such as "ready" or "rebuilding 42 %".
     pub past: String,
     /// The first log index on disk.
     pub log_first: u64,

@@ -23,10 +23,13 @@ use crate::{
     },
 };
 
-/// An election. Created by [`Client::election`].
+/// An election, which has at most one leader at a time. Created by [`Client::election`].
+///
+/// Candidates call [`Election::campaign`]. Other clients find the leader with [`Election::leader`]
+/// or [`Election::observe`].
 ///
 /// ```no_run
-/// use holdfast_client::{Client, LockOptions};
+/// use holdfast_client::{Client, coordination::LockOptions};
 ///
 /// # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
 /// let election = client.election("shop/scheduler");
@@ -34,9 +37,8 @@ use crate::{
 /// println!("this instance leads until it resigns or fails");
 /// leadership.resign().await?;
 ///
-/// let mut observer = election.observe();
-/// while let Some(leader) = observer.next().await? {
-///     println!("{:?} leads", leader.value);
+/// if let Some(leader) = election.leader().await? {
+///     println!("{} leads now", leader.author);
 /// }
 /// # Ok(()) }
 /// ```
@@ -46,7 +48,8 @@ pub struct Election {
     name: String,
 }
 
-/// Leadership of an election; see [`Hold`]. Dropping it resigns in the background.
+/// The leadership that [`Election::campaign`] has won. Dropping it resigns in the background. It
+/// also has the methods of [`Hold`], such as [`Hold::token`] and [`Hold::lost`].
 #[derive(Debug)]
 pub struct Leadership {
     hold: Hold,
@@ -64,7 +67,8 @@ pub struct Observer {
 }
 
 impl Client {
-    /// Returns the election with this name.
+    /// Returns a handle for the election with this name. An election needs no setup, and this call
+    /// sends no request. The name must not be empty or end with `/`.
     pub fn election(&self, name: impl Into<String>) -> Election {
         Election {
             client: self.clone(),
@@ -74,7 +78,39 @@ impl Client {
 }
 
 impl Election {
-    /// Campaigns with a value for observers, and waits up to `options.wait`.
+    /// Becomes a candidate, and waits until this client leads. Observers then see `value`, such as
+    /// the address of this instance.
+    ///
+    /// By default, the call waits without a limit, and the leadership has a lease of 10 s; see
+    /// [`LockOptions`]. Cancelling the call withdraws the candidate. A leader can lose its
+    /// leadership, so stop the work when [`Hold::lost`] returns, and pass [`Hold::token`] to the
+    /// protected resource.
+    ///
+    /// # Errors
+    ///
+    /// After any error, the caller does not lead.
+    ///
+    /// * [`LockError::Held`] if another client still leads after [`LockOptions::wait`].
+    /// * [`LockError::Lost`] if the candidate's lease ends during the wait, for example in an
+    ///   outage.
+    /// * [`LockError::Write`] if the client may not use the election, the name or the time to live
+    ///   is invalid, or no server responds in time.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_client::coordination::LockOptions;
+    ///
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// # async fn schedule_jobs(fencing_token: holdfast_client::Revision) {}
+    /// let election = client.election("shop/scheduler");
+    /// let leadership = election.campaign("10.0.0.3:8080", LockOptions::default()).await?;
+    /// tokio::select! {
+    ///     () = schedule_jobs(leadership.token()) => leadership.resign().await?,
+    ///     () = leadership.lost() => println!("another instance may lead now"),
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub async fn campaign(
         &self,
         value: impl Into<Value>,
@@ -106,8 +142,27 @@ impl Election {
         Ok(Leadership { hold })
     }
 
-    /// Returns the current leader; `created` of the entry is its fencing token. `None`: there is
-    /// none.
+    /// Returns the entry of the current leader, or `None` if there is no leader.
+    ///
+    /// The entry has the leader's value, and [`Entry::created`] is its fencing token.
+    ///
+    /// # Errors
+    ///
+    /// * [`ReadError::Invalid`] if the name of the election is invalid.
+    /// * [`ReadError::Denied`] if the client may not observe the election.
+    /// * [`ReadError::Unreachable`] if no server responds in time, and [`ReadError::Unauthorized`]
+    ///   if authentication fails.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let leader = client.election("shop/scheduler").leader().await?;
+    /// if let Some(address) = leader.and_then(|entry| entry.value) {
+    ///     println!("the scheduler runs at {address}");
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub async fn leader(&self) -> Result<Option<Entry>, ReadError> {
         let request = v1::LeaderRequest {
             name: self.name.clone(),
@@ -117,7 +172,24 @@ impl Election {
         Ok(response.message.leader.map(Entry::from_wire).transpose()?)
     }
 
-    /// Observes the leader. A reader that is slower than the changes skips some leaders, but always gets the newest one.
+    /// Creates an observer that delivers the current leader, and then each change of the leader.
+    ///
+    /// A reader that is slower than the changes skips some leaders, but always gets the newest one.
+    /// [`Observer::next`] connects and reports the errors.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let mut observer = client.election("shop/scheduler").observe();
+    /// loop {
+    ///     match observer.next().await?.and_then(|leader| leader.value) {
+    ///         Some(address) => println!("the scheduler runs at {address}"),
+    ///         None => println!("there is no scheduler"),
+    ///     }
+    /// }
+    /// # }
+    /// ```
     pub fn observe(&self) -> Observer {
         Observer {
             election: self.clone(),
@@ -138,7 +210,25 @@ impl Election {
 }
 
 impl Leadership {
-    /// Changes the value that observers see. Returns its revision.
+    /// Changes the value that observers see, without a new election. Returns the revision of the
+    /// change.
+    ///
+    /// # Errors
+    ///
+    /// * [`WriteError::Refused`] with [`Reason::Conflict`](crate::Reason::Conflict) if this client
+    ///   no longer leads.
+    /// * [`WriteError::Denied`] if the client may no longer use the election.
+    /// * [`WriteError::Unreachable`] if no server accepts the request in time, and
+    ///   [`WriteError::Unauthorized`] if authentication fails.
+    /// * [`WriteError::Unknown`] if the value may have been changed.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(leadership: holdfast_client::coordination::Leadership) -> Result<(), Box<dyn std::error::Error>> {
+    /// leadership.proclaim("10.0.0.3:9090").await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn proclaim(&self, value: impl Into<Value>) -> Result<Revision, WriteError> {
         let client = self.hold.client();
         let write = client.begin_write();
@@ -154,7 +244,22 @@ impl Leadership {
         Ok(Revision::new(response.message.revision).ok_or(InvalidResponse("revision"))?)
     }
 
-    /// Resigns. [`LockError::Lost`]: leadership had already been lost.
+    /// Gives up the leadership, and waits until the cluster has confirmed that. The next candidate
+    /// then leads.
+    ///
+    /// # Errors
+    ///
+    /// * [`LockError::Lost`] if the leadership had already been lost.
+    /// * [`LockError::Write`] if the request fails. The leadership then ends with its lease, which
+    ///   is revoked in the background or expires.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(leadership: holdfast_client::coordination::Leadership) -> Result<(), Box<dyn std::error::Error>> {
+    /// leadership.resign().await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn resign(self) -> Result<(), LockError> {
         self.hold
             .release(|attempt, request| async move { attempt.lock().resign(request).await })
@@ -182,8 +287,18 @@ impl LockResponse for v1::CampaignResponse {
 type CutOff = AbortOnDropHandle<()>;
 
 impl Observer {
-    /// Waits for a newer leader, or a new value of the current one; `None`: there is no leader.
-    /// Continues across lost connections. Cancel safe.
+    /// Waits for a new leader, or for a new value of the current leader. The first call returns the
+    /// current state. `None` means that there is no leader, and does not end the observation.
+    ///
+    /// The observer reconnects if its connection is lost. This method is cancel safe.
+    /// [`Election::observe`] has an example.
+    ///
+    /// # Errors
+    ///
+    /// * [`WatchError::Denied`] if the client may not observe the election.
+    /// * [`WatchError::Refused`] if the name of the election is invalid.
+    /// * [`WatchError::Unauthorized`] if authentication fails, and [`WatchError::Invalid`] if this
+    ///   version cannot decode a message.
     pub async fn next(&mut self) -> Result<Option<Entry>, WatchError> {
         loop {
             let response = match self.receive().await {

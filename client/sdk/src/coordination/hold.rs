@@ -10,7 +10,8 @@ use tokio_util::task::AbortOnDropHandle;
 use super::key_watch;
 use crate::{Client, Lease, LockError, WriteError, client::unary::Rpc};
 
-/// Exclusive ownership: the common part of [`crate::LockGuard`] and [`crate::Leadership`].
+/// The exclusive ownership of a lock or an election. [`crate::LockGuard`] and [`crate::Leadership`]
+/// dereference to it.
 #[derive(Debug)]
 pub struct Hold {
     client: Client,
@@ -48,13 +49,42 @@ impl Hold {
         &self.name
     }
 
-    /// The fencing token, which increases with each holder.
+    /// The fencing token of this holder. Each later holder of the lock or election has a higher
+    /// token.
+    ///
+    /// Send the token with each request to the protected resource. The resource must reject a token
+    /// below the highest one that it has seen.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(guard: holdfast_client::LockGuard) -> Result<(), Box<dyn std::error::Error>> {
+    /// let header = format!("Fencing-Token: {}", guard.token());
+    /// # Ok(()) }
+    /// ```
     pub fn token(&self) -> Revision {
         self.token
     }
 
-    /// The key that represents this ownership. A transaction that requires its `created` revision
-    /// to equal the token succeeds only while the lock is held.
+    /// The key that represents this holder in the store.
+    ///
+    /// A transaction that requires the key's `created` revision to equal the [token](Hold::token)
+    /// succeeds only while the lock is held.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_client::kv::{Condition, Operation, Relation, Target, Transaction};
+    /// use holdfast_client::{Key, KeyRange};
+    ///
+    /// # async fn example(client: holdfast_client::Client, guard: holdfast_client::LockGuard) -> Result<(), Box<dyn std::error::Error>> {
+    /// let token = Target::Created(guard.token().get());
+    /// let fenced = Transaction::new()
+    ///     .when(Condition::new(KeyRange::single(guard.key()), Relation::Equal, token))
+    ///     .then(Operation::put(&Key::new("shop/report")?, "done"));
+    /// let was_held = client.transact(fenced, "nightly job").await?.succeeded;
+    /// # Ok(()) }
+    /// ```
     pub fn key(&self) -> &Key {
         &self.key
     }
@@ -64,12 +94,30 @@ impl Hold {
         &self.lease
     }
 
-    /// Whether the lock is still held: its lease is certainly valid, and nobody is known to have deleted its key.
+    /// Whether the lock is still held: its lease is certainly valid, and its key is not known to be
+    /// deleted.
     pub fn is_held(&self) -> bool {
         self.lease.is_alive()
     }
 
-    /// Returns when the lock is lost, because its lease expired or was revoked, or its key was deleted.
+    /// Waits until the lock or the leadership is lost, because its lease has expired or was
+    /// revoked, or its key was deleted.
+    ///
+    /// If the lease cannot be renewed, this method returns before another client can get the lock.
+    /// If another client deletes the key or revokes the lease, the next holder may start before
+    /// this process learns of it. The [fencing token](Hold::token) covers that case.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(guard: holdfast_client::LockGuard) -> Result<(), Box<dyn std::error::Error>> {
+    /// # async fn run_job() {}
+    /// tokio::select! {
+    ///     () = run_job() => {}
+    ///     () = guard.lost() => println!("the job was stopped, because the lock is lost"),
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub async fn lost(&self) {
         self.lease.lost().await;
     }

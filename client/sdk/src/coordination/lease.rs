@@ -15,11 +15,12 @@ use crate::{
     transport::attempt::Attempt,
 };
 
-/// A lease that is renewed while a clone of it exists. After the last one is dropped, the store
-/// deletes the lease and its keys when [`Lease::ttl`] has passed; [`Lease::revoke`] deletes them at
-/// once.
+/// A lease that is renewed while a clone of it exists. Created by [`Client::grant_lease`].
 ///
-/// A [`Lease`] renews itself every sixth of its time to live. It expires locally 11/13 of that time
+/// After the last clone is dropped, the store deletes the lease and its keys when [`Lease::ttl`]
+/// has passed. [`Lease::revoke`] deletes them at once.
+///
+/// A lease renews itself every sixth of its time to live. It expires locally 11/13 of that time
 /// after the last renewal was *sent*. So this process considers the lease lost before the store
 /// does, even if its clock and that of the leader each run off by one twelfth. The clock is the
 /// monotonic clock of the machine. If the machine may be suspended, also check a fencing token (see
@@ -71,16 +72,44 @@ struct Renewed {
 /// The store's information about a lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaseInfo {
-    /// The granted time to live.
+    /// The time to live that the lease was granted with.
     pub ttl: Duration,
-    /// The time left.
+    /// The time until the lease expires, unless it is renewed.
     pub remaining: Duration,
-    /// The attached keys.
+    /// The keys that are attached to the lease.
     pub keys: Vec<Key>,
 }
 
 impl Client {
-    /// Grants a lease of `ttl` (1 s to 30 days) and keeps renewing it.
+    /// Creates a lease with a time to live of 1 s to 30 days, and renews it in the background.
+    ///
+    /// The store deletes the keys that are attached to the lease when the lease ends. Keep the
+    /// returned [`Lease`], because dropping it stops the renewals.
+    ///
+    /// # Errors
+    ///
+    /// * [`WriteError::Refused`] if `ttl` is out of range, or the cluster has too many leases.
+    /// * [`WriteError::Unreachable`] if no server accepts the request in time, and
+    ///   [`WriteError::Unauthorized`] if authentication fails.
+    /// * [`WriteError::Unknown`] if a lease may have been created. That lease has no keys, and
+    ///   expires by itself.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use std::time::Duration;
+    ///
+    /// use holdfast_client::PutOptions;
+    ///
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let lease = client.grant_lease(Duration::from_secs(10)).await?;
+    /// let options = PutOptions { lease: Some(lease.id()), ..PutOptions::default() };
+    /// client.put_with("shop/instances/3", "10.0.0.3:8080", options).await?;
+    ///
+    /// // The key exists until the lease is lost or this process ends.
+    /// lease.lost().await;
+    /// # Ok(()) }
+    /// ```
     pub async fn grant_lease(&self, ttl: Duration) -> Result<Lease, WriteError> {
         let write = self.begin_write();
         let request = v1::LeaseGrantRequest {
@@ -114,7 +143,13 @@ impl Client {
         Ok(renewed.map(|renewed| renewed.ttl))
     }
 
-    /// Revokes a lease and deletes its keys. Returns the number of deleted keys.
+    /// Revokes the lease with this id and deletes its keys. Returns the number of deleted keys.
+    ///
+    /// For a lease that this process holds, use [`Lease::revoke`].
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`Lease::revoke`].
     pub async fn revoke_lease(&self, id: LeaseId) -> Result<u64, WriteError> {
         let write = self.begin_write();
         let request = v1::LeaseRevokeRequest {
@@ -126,7 +161,13 @@ impl Client {
         Ok(response.message.deleted)
     }
 
-    /// Returns the store's information about a lease; `None`: it does not exist.
+    /// Returns the time to live and the keys of a lease, or `None` if the lease does not exist.
+    ///
+    /// # Errors
+    ///
+    /// * [`ReadError::Denied`] if the client may not list every key of the lease.
+    /// * [`ReadError::Unreachable`] if no server responds in time, and [`ReadError::Unauthorized`]
+    ///   if authentication fails.
     pub async fn lease_info(&self, id: LeaseId) -> Result<Option<LeaseInfo>, ReadError> {
         let request = v1::LeaseTimeToLiveRequest {
             lease: id.get(),
@@ -145,7 +186,13 @@ impl Client {
         }))
     }
 
-    /// Lists all leases.
+    /// Lists the ids of all leases.
+    ///
+    /// # Errors
+    ///
+    /// * [`ReadError::Denied`] if the client may not list all keys of the store.
+    /// * [`ReadError::Unreachable`] if no server responds in time, and [`ReadError::Unauthorized`]
+    ///   if authentication fails.
     pub async fn leases(&self) -> Result<Vec<LeaseId>, ReadError> {
         let rpc = async |attempt: Attempt, request| attempt.lease().list(request).await;
         let response = self.send_read(&v1::LeaseListRequest {}, rpc).await?;
@@ -220,12 +267,12 @@ impl Lease {
         }
     }
 
-    /// The lease id, for [`crate::PutOptions::lease`].
+    /// The id of the lease, which attaches a key to it in [`crate::PutOptions::lease`].
     pub fn id(&self) -> LeaseId {
         self.inner.id
     }
 
-    /// The time to live after a renewal.
+    /// The time to live that the lease has after each renewal.
     pub fn ttl(&self) -> Duration {
         self.inner.ttl
     }
@@ -245,8 +292,20 @@ impl Lease {
         }
     }
 
-    /// Returns when the lease is lost: the store rejected it, it was revoked here, or it was not
-    /// renewed in time. A lost lease never becomes valid again.
+    /// Waits until the lease is lost: the store has rejected it, this process has revoked it, or it
+    /// was not renewed in time. A lost lease never becomes valid again.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(lease: holdfast_client::Lease) -> Result<(), Box<dyn std::error::Error>> {
+    /// # async fn serve_requests() {}
+    /// tokio::select! {
+    ///     () = serve_requests() => {}
+    ///     () = lease.lost() => println!("this instance is no longer registered"),
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub async fn lost(&self) {
         let mut state = self.inner.state.clone();
         loop {
@@ -265,7 +324,27 @@ impl Lease {
         }
     }
 
-    /// Revokes the lease and deletes its keys. Returns the number of deleted keys.
+    /// Revokes the lease and deletes its keys at once. Returns the number of deleted keys.
+    ///
+    /// # Errors
+    ///
+    /// The renewals stop even if the call fails, so the lease then expires by itself.
+    ///
+    /// * [`WriteError::Refused`] with [`Reason::LeaseMissing`](crate::Reason::LeaseMissing) if the
+    ///   lease has already ended.
+    /// * [`WriteError::Denied`] if the client may not delete every key of the lease.
+    /// * [`WriteError::Unreachable`] if no server accepts the request in time, and
+    ///   [`WriteError::Unauthorized`] if authentication fails.
+    /// * [`WriteError::Unknown`] if the lease may have been revoked.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(lease: holdfast_client::Lease) -> Result<(), Box<dyn std::error::Error>> {
+    /// let deleted = lease.revoke().await?;
+    /// println!("{deleted} keys ended with the lease");
+    /// # Ok(()) }
+    /// ```
     pub async fn revoke(&self) -> Result<u64, WriteError> {
         let _ = self.inner.end.send(true);
         self.inner.client.revoke_lease(self.inner.id).await

@@ -18,13 +18,13 @@ pub enum ConnectError {
     Credentials {
         /// The invalid part of the context.
         what: &'static str,
-        /// The cause.
+        /// Why that part of the context cannot be used.
         why: String,
     },
     /// An endpoint is not `HOST:PORT`.
     #[error("endpoint {endpoint:?} is not HOST:PORT; correct it in the context file")]
     Endpoint {
-        /// The endpoint.
+        /// The invalid endpoint.
         endpoint: String,
     },
     /// The context has no endpoints.
@@ -37,17 +37,17 @@ pub enum ConnectError {
         within(*waited)
     )]
     NoAgent {
-        /// How long the client tried.
+        /// How long the client tried to reach the agent.
         waited: Duration,
-        /// The last failure, with the socket.
+        /// A description of the last failed attempt, with the path of the socket.
         last: String,
     },
     /// The agent on this host does not serve this user.
     #[error("the agent at {} rejected this client: {message}", socket.display())]
     AgentRefuses {
-        /// Its socket.
+        /// The path of the agent's socket.
         socket: PathBuf,
-        /// The agent's message.
+        /// The agent's reason for the refusal.
         message: String,
     },
     /// This platform has no Unix sockets, and therefore no agent.
@@ -56,7 +56,7 @@ pub enum ConnectError {
         socket.display()
     )]
     NoSockets {
-        /// The socket.
+        /// The path of the socket that the client was to use.
         socket: PathBuf,
     },
     /// The client's own runtime could not be started (`blocking` only).
@@ -68,9 +68,9 @@ pub enum ConnectError {
         within(*waited)
     )]
     Unreachable {
-        /// How long the client tried.
+        /// How long the client tried to reach a server.
         waited: Duration,
-        /// The last failure.
+        /// A description of the last failed attempt.
         last: String,
     },
     /// Authentication failed.
@@ -78,7 +78,7 @@ pub enum ConnectError {
         "the servers and this client do not trust each other: {message}; use a context that the cluster issued for this client"
     )]
     Unauthorized {
-        /// The cause.
+        /// Why authentication failed.
         message: String,
     },
 }

@@ -39,7 +39,7 @@ pub struct EscrowClient {
 }
 
 impl Client {
-    /// Deposits and finds secrets of machines.
+    /// Returns the client that deposits and finds secrets of machines.
     pub fn escrow(&self) -> EscrowClient {
         EscrowClient {
             client: self.clone(),
@@ -49,8 +49,9 @@ impl Client {
 }
 
 impl EscrowClient {
-    /// Stores a new secret at `escrow/MACHINE/NAME/ID`. Put it to use only after this has succeeded, then
-    /// [confirm](Self::confirm) it. Repeating it is harmless, so a key must never be used for another secret.
+    /// Stores a new secret at `escrow/MACHINE/NAME/ID`. Put the secret to use only after this call
+    /// has succeeded, and then [confirm](Self::confirm) it. Repeating the call is harmless, so a
+    /// key must never be used for another secret.
     pub async fn deposit(&self, key: &Key, secret: Secret) -> Result<(), WriteError> {
         let options = SecretPutOptions {
             expected: Some(Expected::Absent),
@@ -65,12 +66,13 @@ impl EscrowClient {
         )
     }
 
-    /// Says that a deposited secret is in use, in place of the earlier ones of its name.
+    /// Records that a deposited secret is in use, in place of the earlier secrets with its name.
     pub async fn confirm(&self, key: &Key) -> Result<(), WriteError> {
         self.mark(marker(key, ACTIVE), "").await
     }
 
-    /// Stores the id that BitLocker has given a deposited secret, by which a help desk then finds it. The first id stays.
+    /// Stores the id that BitLocker has given a deposited secret, so that a help desk can find the
+    /// secret by it. A later call does not change the first id.
     pub async fn set_protector(&self, key: &Key, protector: &str) -> Result<(), WriteError> {
         self.mark(marker(key, PROTECTOR), protector).await
     }
@@ -80,26 +82,32 @@ impl EscrowClient {
         self.client.put(marker(key, ROTATE), true).await.map(drop)
     }
 
-    /// Vouches for a secret that is in use: the cluster forgets other copies of the machine, and that it has not heard
-    /// from it. A machine that says otherwise later raises the doubt again. Needs `write` on the machine's folder.
+    /// Vouches for a secret that is in use. The cluster then forgets other copies of the machine,
+    /// and that it has not heard from the machine. If a machine later reports otherwise, the doubt
+    /// returns. Needs `write` on the machine's folder.
     pub async fn accept(&self, key: &Key) -> Result<(), WriteError> {
         self.client.put(marker(key, ACCEPTED), true).await.map(drop)
     }
 
-    /// Searches the state of a single node, which works without a majority and may be outdated.
+    /// Makes this client search the state of a single node, which works without a majority and may
+    /// be outdated.
     #[must_use]
     pub fn local(mut self) -> Self {
         self.consistency = Consistency::Local;
         self
     }
 
-    /// The deposits of one machine, by name and then newest first, and the revision of the store.
+    /// Returns the deposits of one machine, by name and then newest first, and the revision of the
+    /// store.
     pub async fn of_machine(&self, machine: &str) -> Result<(Vec<Deposit>, u64), ReadError> {
         self.search(machine, true).await
     }
 
-    /// The deposits of the machines that have or had this name or host name. Otherwise those whose id begins with the text
-    /// or whose machine has a name that contains it. Case does not matter. Searches what this client may list.
+    /// Finds the deposits of the machines that have or had `text` as their name or host name.
+    ///
+    /// If there are none, the call finds the deposits whose id begins with `text`, or whose machine
+    /// has a name that contains it. Case does not matter. The search covers only what this client
+    /// may list.
     pub async fn find(&self, text: &str) -> Result<Vec<Deposit>, ReadError> {
         Ok(self.search(text, false).await?.0)
     }

@@ -38,19 +38,19 @@ pub enum ImportError {
          import again for the rest"
     )]
     Changed {
-        /// The number of keys imported before.
+        /// The number of keys that were imported before the failure.
         done: usize,
-        /// The number of keys to import.
+        /// The number of keys in the whole import.
         of: usize,
     },
     /// A transaction was rejected, or its outcome is unknown.
     #[error("{done} of {of} keys were imported{}", if *done == 0 { "" } else { " before this; import again for the rest" })]
     Write {
-        /// The number of keys imported before.
+        /// The number of keys that were imported before the failure.
         done: usize,
-        /// The number of keys to import.
+        /// The number of keys in the whole import.
         of: usize,
-        /// The cause.
+        /// The error of the transaction.
         source: WriteError,
     },
 }
@@ -64,9 +64,12 @@ pub async fn plan(
     compare(client, prefix, document.clone(), false).await
 }
 
-/// Like [`plan`], without a copy of the document. With `deletes_rest`, the keys under `prefix` that the document does not
-/// contain are deleted, except what no file contains: secrets, the overrides of keys that stay, and the records of
-/// Holdfast, unless `prefix` is within their folder.
+/// Plans the import of `document` under `prefix`, like [`plan`], but takes the document instead of
+/// copying it.
+///
+/// With `deletes_rest`, the plan also deletes the keys under `prefix` that the document does not
+/// contain. It keeps what no file contains: secrets, the overrides of keys that stay, and
+/// Holdfast's own records, unless `prefix` is within their folder.
 pub async fn compare(
     client: &Client,
     prefix: &str,
@@ -120,13 +123,14 @@ pub async fn compare(
 }
 
 impl ImportPlan {
-    /// Executes the plan as one transaction if it fits. Otherwise a node checks all transactions before the first is
-    /// written. If they stop halfway, a new plan has the rest.
+    /// Executes the plan, as one transaction if it fits. Otherwise a node checks all transactions
+    /// before the first is written. If the import stops halfway, a new plan contains the rest.
     pub async fn apply(&self, client: &Client, note: &str) -> Result<Imported, ImportError> {
         self.apply_with(client, note, |_| {}).await
     }
 
-    /// Like [`Self::apply`]. After each transaction, `progress` receives the number of changes made so far.
+    /// Executes the plan like [`Self::apply`], and reports its progress. After each transaction,
+    /// `progress` receives the number of changes made so far.
     pub async fn apply_with(
         &self,
         client: &Client,

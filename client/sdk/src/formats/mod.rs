@@ -61,7 +61,8 @@ pub use holdfast_formats::{
 pub use import::{ImportError, Imported, compare, plan};
 pub use plan::{Change, Current, ImportPlan, Overlap, import_prefix};
 
-/// Why files and [`Config`](crate::Config) cannot contain a key, and what to write instead.
+/// Explains why files and a [`Config`](crate::Config) cannot contain a key, and what to write
+/// instead. Returns `None` if they can contain it.
 pub fn key_problem(key: &str) -> Option<&'static str> {
     match holdfast_model::layer::split_name(key) {
         Err(why) => Some(why),

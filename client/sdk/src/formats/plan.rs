@@ -9,7 +9,7 @@ use crate::{Condition, Key, KeyRange, Operation, Relation, Secret, Target, Trans
 
 use super::{Deletion, Document, PlanError, batch::Batch};
 
-/// The differences between a document and the current state.
+/// The plan of an import: the differences between a document and the current state.
 #[derive(Clone, Debug)]
 pub struct ImportPlan {
     changes: Vec<Change>,
@@ -32,20 +32,20 @@ struct Leased {
 /// A key with a value that is also the parent of another key. JSON, YAML and TOML cannot represent both.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Overlap {
-    /// The key with a value.
+    /// The key that has a value and is also a parent.
     pub key: Key,
-    /// A key below it.
+    /// A key below the key with the value.
     pub below: Key,
 }
 
 /// The current state of a key.
 #[derive(Clone, Debug)]
 pub struct Current {
-    /// The key.
+    /// The key whose state this is.
     pub key: Key,
-    /// The revision of its current version.
+    /// The revision of the key's current version.
     pub modified: u64,
-    /// Its value.
+    /// The current value of the key.
     pub value: Value,
 }
 
@@ -54,7 +54,7 @@ pub struct Current {
 pub struct Change {
     /// The complete key, with the prefix.
     pub key: Key,
-    /// The current state; `None`: the key does not exist.
+    /// The current state of the key; `None`: the key does not exist.
     pub before: Option<Current>,
     /// The new value; `None`: the key is deleted.
     pub after: Option<Value>,
@@ -91,8 +91,8 @@ impl ImportPlan {
         self.kept += before - self.changes.len();
     }
 
-    /// Also writes these secrets, in the same transactions. They replace what the plan has for their keys. Keys with a
-    /// lease stay as they are.
+    /// Adds secrets that the import writes in the same transactions. They replace what the plan has
+    /// for their keys. Keys with a lease stay as they are.
     ///
     /// ```
     /// use holdfast_client::{Key, Secret, formats::{self, Format, ImportPlan}};
@@ -120,12 +120,12 @@ impl ImportPlan {
         self.origin = origin;
     }
 
-    /// The number of revisions that the import takes. With one, it is all or nothing.
+    /// The number of revisions that the import takes. An import of one revision is atomic.
     pub fn revisions(&self) -> usize {
         self.batches().len()
     }
 
-    /// The changes, ordered by key.
+    /// The changes that the import makes, ordered by key.
     pub fn changes(&self) -> &[Change] {
         &self.changes
     }
@@ -135,7 +135,8 @@ impl ImportPlan {
         self.unchanged
     }
 
-    /// The number of other keys under the prefix, which stay as they are.
+    /// The number of keys under the prefix that the document does not contain, and that stay as
+    /// they are.
     pub fn kept(&self) -> usize {
         self.kept
     }
@@ -145,14 +146,14 @@ impl ImportPlan {
         &self.leased.differing
     }
 
-    /// Where a key of the file lies below another one with a value, or above one.
+    /// The places where a key of the file lies below or above another key with a value.
     pub fn overlaps(&self) -> &[Overlap] {
         &self.overlaps
     }
 
-    /// The transactions to execute in order. Each has at most [`crate::limits::TRANSACTION_OPERATIONS`]
-    /// keys and fits into one request. It fails as a whole if one of its keys was changed after
-    /// planning.
+    /// The transactions to execute in order. Each has at most
+    /// [`crate::limits::TRANSACTION_OPERATIONS`] keys and fits into one request. A transaction
+    /// fails as a whole if one of its keys was changed after planning.
     pub fn transactions(&self) -> Vec<Transaction> {
         self.batches().iter().map(Batch::transaction).collect()
     }

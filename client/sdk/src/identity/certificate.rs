@@ -16,24 +16,25 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ClientCertificate {
-    /// Derived from the key.
+    /// The id of the certificate, which is derived from its key.
     pub id: u64,
-    /// When it was issued or last renewed.
+    /// When the certificate was issued or last renewed.
     pub issued_at: Timestamp,
-    /// When it expires.
+    /// When the certificate expires.
     pub expires_at: Timestamp,
-    /// The validity of each renewal.
+    /// How long the certificate is valid after each renewal.
     pub validity: Duration,
-    /// Whether it is renewed.
+    /// Whether the client may renew the certificate.
     pub renewal: Renewal,
-    /// When it was revoked.
+    /// When the certificate was revoked; `None`: it is not revoked.
     pub revoked_at: Option<Timestamp>,
-    /// The token that it was enrolled with.
+    /// The id of the token with which the certificate was enrolled.
     pub token: Option<u64>,
 }
 
 impl AccessClient {
-    /// Like [`AccessClient::issue`], with a choice about renewals.
+    /// Issues a certificate for `client/NAME`, and sets whether the client may renew it.
+    /// [`AccessClient::issue`] describes the other arguments.
     pub async fn issue_with(
         &self,
         name: impl Into<String>,
@@ -90,8 +91,8 @@ impl AccessClient {
         }
     }
 
-    /// Lists the certificates of an identity (`client/NAME`). Those of earlier releases, and those that `kvd` has written,
-    /// appear with their first renewal.
+    /// Lists the certificates of an identity (`client/NAME`). Certificates of earlier releases, and
+    /// certificates that `kvd` has written, appear with their first renewal.
     pub async fn certificates(&self, identity: &str) -> Result<Vec<ClientCertificate>, ReadError> {
         let request = v1::IdentityListRequest {
             certificates_of: identity.to_owned(),
@@ -104,8 +105,9 @@ impl AccessClient {
         Ok(certificates.map(ClientCertificate::from_wire).collect())
     }
 
-    /// Revokes a certificate with its renewals; `None`: all that the identity has, listed or not. The identity keeps its
-    /// name and roles, and can get a new certificate.
+    /// Revokes a certificate with its renewals. With `None`, the call revokes all certificates of
+    /// the identity, listed or not. The identity keeps its name and roles, and can get a new
+    /// certificate.
     pub async fn revoke_certificate(
         &self,
         identity: impl Into<String>,

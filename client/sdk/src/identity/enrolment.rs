@@ -22,7 +22,7 @@ use crate::{
     transport::{attempt::Attempt, connect::Dialer, credentials::Credentials, node::Nodes, tls},
 };
 
-/// A token, and the name to ask for.
+/// The request of a machine for an identity: an enrolment token, and the name to ask for.
 ///
 /// ```no_run
 /// use holdfast_client::{Client, Context, identity::Enrolment};
@@ -43,17 +43,17 @@ pub struct Enrolment {
     connection: Option<Client>,
 }
 
-/// A new identity.
+/// The identity that an enrolment has obtained.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Enrolled {
-    /// `client/NAME`.
+    /// The name of the identity: `client/NAME`.
     pub identity: String,
-    /// Its roles: those of the token, and those that the name had before.
+    /// The roles of the identity: those of the token, and those that the name had before.
     pub roles: Vec<String>,
     /// When the certificate expires.
     pub expires_at: Timestamp,
-    /// For [`Client::connect`].
+    /// The context of the identity, for [`Client::connect`].
     pub context: Context,
 }
 
@@ -64,16 +64,18 @@ pub enum EnrolmentError {
     /// The text is not an enrolment token.
     #[error("{0}")]
     Malformed(&'static str),
-    /// The cluster refuses the token or the name, or is not the token's. Repeating it does not help.
+    /// The cluster refuses the token or the name, or the token is for another cluster. Repeating
+    /// the call does not help.
     #[error("{0}")]
     Refused(String),
-    /// The name is taken. The message says what an administrator can run. Then repeat it with the same key.
+    /// The name is taken. The message says what an administrator can run. After that, repeat the
+    /// call with the same key.
     #[error("{0}")]
     Waiting(String),
     /// A sign-in asked for no role. The identity, if there is one, has lost its roles.
     #[error("this account has no role; ask an administrator to add it to a group that has one")]
     NoRole,
-    /// No server has answered in time. Repeat it.
+    /// No server has answered in time. Repeat the call.
     #[error("{0}")]
     Unavailable(String),
     /// The context exists already. The token was not used.
@@ -82,7 +84,7 @@ pub enum EnrolmentError {
     /// A file cannot be read or written.
     #[error("cannot use {}", path.display())]
     File {
-        /// The file.
+        /// The path of the file that cannot be read or written.
         path: PathBuf,
         /// The error from the operating system.
         source: io::Error,
@@ -90,7 +92,8 @@ pub enum EnrolmentError {
 }
 
 impl Enrolment {
-    /// Reads a token. The name is the one that the token was made for, or else the host name in lower case.
+    /// Creates an enrolment from the text of a token. It asks for the name that the token was made
+    /// for, or else for the host name in lower case.
     pub fn new(token: &str) -> Result<Self, EnrolmentError> {
         let text = token.trim_start_matches('\u{feff}').trim();
         let malformed = EnrolmentError::Malformed(match text {
@@ -120,7 +123,7 @@ impl Enrolment {
         })
     }
 
-    /// Reads a token from a file in UTF-8 or UTF-16.
+    /// Creates an enrolment from a token in a file, which is in UTF-8 or UTF-16.
     pub fn from_file(path: impl AsRef<Path>) -> Result<Self, EnrolmentError> {
         let path = path.as_ref();
         let read = guarded_fs::open(path).and_then(|file| {
@@ -134,7 +137,7 @@ impl Enrolment {
         Self::new(&String::from_utf8_lossy(&bytes))
     }
 
-    /// Asks for another name.
+    /// Sets the name that the enrolment asks for.
     #[must_use]
     pub fn with_name(self, name: impl Into<String>) -> Self {
         Self {
@@ -143,7 +146,7 @@ impl Enrolment {
         }
     }
 
-    /// Limits how long it waits for a server. Default: 10 s.
+    /// Limits how long the enrolment waits for a server. Default: 10 s.
     #[must_use]
     pub fn with_timeout(self, timeout: Duration) -> Self {
         Self { timeout, ..self }
@@ -159,13 +162,14 @@ impl Enrolment {
         }
     }
 
-    /// The name that it asks for.
+    /// The name that the enrolment asks for.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Creates a key, enrols it, and writes a context to `path`, with `ca.crt` and a `.crt` and a `.key` of the same name
-    /// beside it. After an interruption, call it again.
+    /// Creates a key, enrols it, and writes a context to `path`. The files `ca.crt`, and a `.crt`
+    /// and a `.key` with the name of the context, are written beside it. After an interruption,
+    /// call this method again.
     pub async fn write_context(&self, path: impl AsRef<Path>) -> Result<Enrolled, EnrolmentError> {
         let path = path.as_ref().to_owned();
         let files = ContextFiles(path.clone());
@@ -184,8 +188,11 @@ impl Enrolment {
         Ok(enrolled)
     }
 
-    /// Gives the context at `path` a new certificate, also after the CA was replaced. The context keeps its key and its
-    /// name. `None`: it is not a context of the token's cluster, or it has a valid certificate and knows the token's CA.
+    /// Gives the context at `path` a new certificate, also after the CA was replaced. The context
+    /// keeps its key and its name.
+    ///
+    /// Returns `None` if the context is not of the token's cluster, or if it has a valid
+    /// certificate and knows the token's CA.
     pub async fn renew_context(
         &self,
         path: impl AsRef<Path>,
@@ -237,7 +244,7 @@ impl Enrolment {
         person.send(request, &ClientKey::generate()).await
     }
 
-    /// The roles that this sign-in token can grant. Changes nothing.
+    /// Returns the roles that this sign-in token can grant. The call changes nothing.
     pub async fn sign_in_roles(&self) -> Result<Vec<String>, EnrolmentError> {
         // A stranger without roles gets no identity, and the answer lists the token's roles.
         let stranger = format!("sso.{:032x}", rand::random::<u128>());

@@ -9,7 +9,7 @@ use crate::{
     AccessClient, ReadError, Secret, WriteError, client::call::Call, transport::attempt::Attempt,
 };
 
-/// What a new token allows.
+/// The options of a new enrolment token, which define what it allows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TokenOptions {
@@ -18,17 +18,19 @@ pub struct TokenOptions {
     /// The names that machines may choose, where `*` stands for any text. A machine whose name exists already waits
     /// for its admission, unless the pattern is exactly that name. Default: `*`.
     pub names: String,
-    /// The number of machines. Default: 1.
+    /// The number of machines that can use the token. Default: 1.
     pub uses: u32,
     /// How long the token can be used; at most a year. Default: a day.
     pub ttl: Duration,
-    /// The validity of the certificates. Default: a year.
+    /// How long each issued certificate is valid. Default: a year.
     pub validity: Duration,
-    /// The certificates are not renewed. Default: false.
+    /// Whether the issued certificates are temporary, and therefore not renewed. Default: false.
     pub temporary: bool,
-    /// A machine at once replaces an enrolled one of its name that has no other roles than these. Default: false.
+    /// Whether a machine at once replaces an enrolled machine of the same name, if that one has no
+    /// other roles than the token's. Default: false.
     pub replace: bool,
-    /// The token is for a console: see [`TokenOptions::for_sign_in`]. Default: false.
+    /// Whether the token is for a console that signs people in; see [`TokenOptions::for_sign_in`].
+    /// Default: false.
     pub sign_in: bool,
 }
 
@@ -36,17 +38,17 @@ pub struct TokenOptions {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TokenInfo {
-    /// Names it in lists and in the audit log.
+    /// The id that names the token in lists and in the audit log.
     pub id: u64,
-    /// What it allows.
+    /// The options that the token was created with.
     pub options: TokenOptions,
-    /// The number of machines that have used it.
+    /// The number of machines that have used the token.
     pub used: u32,
-    /// When it expires.
+    /// When the token expires.
     pub expires_at: Timestamp,
-    /// Who created it.
+    /// The identity that created the token.
     pub author: String,
-    /// Whether it can be used.
+    /// Whether the token can be used.
     pub state: TokenState,
 }
 
@@ -56,11 +58,11 @@ pub struct TokenInfo {
 pub enum TokenState {
     /// The token can be used.
     Valid,
-    /// It has no uses left.
+    /// The token has no uses left.
     Used,
-    /// Its time is over.
+    /// The token has expired.
     Expired,
-    /// An administrator, a new CA or a recovery has ended it.
+    /// An administrator, a new CA or a recovery has revoked the token.
     Revoked,
 }
 
@@ -81,8 +83,9 @@ impl Default for TokenOptions {
 }
 
 impl TokenOptions {
-    /// A token with which a console signs people in as `sso.NAME`, with some of these roles, for an hour at a time. The
-    /// cluster ignores `names`, `uses` and `ttl`: the token lasts until it is revoked.
+    /// Returns the options for a token with which a console signs people in as `sso.NAME`, with
+    /// some of these roles, for an hour at a time. The cluster ignores `names`, `uses` and `ttl`:
+    /// the token lasts until it is revoked.
     pub fn for_sign_in(roles: Vec<String>) -> Self {
         Self {
             roles,
@@ -95,7 +98,7 @@ impl TokenOptions {
 }
 
 impl TokenState {
-    /// Its name in lower case.
+    /// The name of the state in lower case.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Valid => "valid",
@@ -107,7 +110,7 @@ impl TokenState {
 }
 
 impl AccessClient {
-    /// Creates a token, and returns its text, which the cluster does not keep.
+    /// Creates an enrolment token, and returns its text, which the cluster does not keep.
     pub async fn create_token(
         &self,
         options: TokenOptions,
@@ -141,7 +144,8 @@ impl AccessClient {
         Ok((Secret::new(response.text), token))
     }
 
-    /// Lists the tokens, oldest first, until 30 days after their expiry.
+    /// Lists the enrolment tokens, oldest first. A token stays listed until 30 days after its
+    /// expiry.
     pub async fn tokens(&self) -> Result<Vec<TokenInfo>, ReadError> {
         let rpc = async |attempt: Attempt, request| attempt.access().token_list(request).await;
         let response = self.client.send_read(&v1::TokenListRequest {}, rpc);
@@ -152,7 +156,7 @@ impl AccessClient {
             .collect())
     }
 
-    /// Revokes a token. Machines that have used it keep their identities.
+    /// Revokes an enrolment token. Machines that have used it keep their identities.
     pub async fn revoke_token(&self, id: u64) -> Result<(), WriteError> {
         let write = self.client.begin_write();
         let request = v1::TokenRevokeRequest {

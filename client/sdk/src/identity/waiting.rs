@@ -8,23 +8,24 @@ use crate::{AccessClient, ReadError, WriteError, transport::attempt::Attempt};
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct WaitingMachine {
-    /// `client/NAME`.
+    /// The identity that the machine asks for: `client/NAME`.
     pub identity: String,
-    /// The fingerprint of its key, which the machine also logs. It becomes the id of its certificate.
+    /// The fingerprint of the machine's key, which the machine also logs. It becomes the id of the
+    /// machine's certificate.
     pub key: u64,
-    /// Why it waits.
+    /// Why the machine waits.
     pub cause: WaitingCause,
-    /// When it first asked.
+    /// When the machine first asked.
     pub since: Timestamp,
-    /// The IP address that it first asked from.
+    /// The IP address from which the machine first asked.
     pub address: String,
-    /// The token that it has shown.
+    /// The id of the token that the machine has presented.
     pub token: Option<u64>,
     /// The roles that an admission adds to those of the name.
     pub roles: Vec<String>,
     /// The account of a person who signs in.
     pub subject: Option<String>,
-    /// It was rejected, and can still be admitted.
+    /// Whether the machine was rejected. It can still be admitted.
     pub is_rejected: bool,
 }
 
@@ -32,16 +33,16 @@ pub struct WaitingMachine {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum WaitingCause {
-    /// It has a token, and its name exists already.
+    /// The machine has a token, but its name exists already.
     NameTaken,
-    /// Its certificate expired too long ago to be renewed.
+    /// The machine's certificate expired too long ago to be renewed.
     Expired,
-    /// It is a person who signs in, and the name belongs to another account.
+    /// A person signs in, and the name belongs to another account.
     OtherAccount,
 }
 
 impl WaitingCause {
-    /// Its name in lower case, with hyphens.
+    /// The name of the cause in lower case, with hyphens.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::NameTaken => "name-taken",
@@ -65,8 +66,9 @@ impl AccessClient {
         Ok(machines.map(WaitingMachine::from_wire).collect())
     }
 
-    /// Gives an identity (`client/NAME`) to the machine that waits with this key. If the key is new, all other
-    /// certificates of the identity are revoked, and it can no longer reveal secrets below `escrow/NAME/`.
+    /// Gives an identity (`client/NAME`) to the machine that waits with this key. If the key is
+    /// new, all other certificates of the identity are revoked, and the identity can no longer
+    /// reveal secrets below `escrow/NAME/`.
     pub async fn admit(&self, identity: &str, key: u64) -> Result<(), WriteError> {
         self.decide(identity, key, true).await
     }

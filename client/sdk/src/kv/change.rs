@@ -15,7 +15,8 @@ use crate::{
     RolloutStep, Secret, Transaction, WriteError, error::Failure, transport::attempt::Attempt,
 };
 
-/// Proposes, lists, approves and rejects changes.
+/// Proposes, lists, approves and rejects changes that need a second person. Created by
+/// [`Client::changes`].
 ///
 /// ```no_run
 /// use holdfast_client::{Client, Key, Value};
@@ -38,15 +39,16 @@ pub struct ChangesClient {
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct StoredChange {
-    /// Its key.
+    /// The key at which the proposal is stored.
     pub key: Key,
-    /// The change.
+    /// The proposed change and its state.
     pub change: ProposedChange,
-    /// Who wrote it last: who proposed it, or who decided.
+    /// The identity that last wrote the proposal: the one that proposed it, or the one that
+    /// decided.
     pub author: String,
     /// The revision of the proposal.
     pub revision: Revision,
-    /// When it was written, in cluster time.
+    /// When the proposal was last written, in cluster time.
     pub at: holdfast_proto::Timestamp,
 }
 
@@ -54,12 +56,12 @@ pub struct StoredChange {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ChangeError {
-    /// It was decided before.
+    /// The proposal was already decided.
     #[error("the proposal {key} is {} already; nothing was changed", state.as_str())]
     Decided {
-        /// Its key.
+        /// The key of the proposal.
         key: Key,
-        /// Its state.
+        /// The state that the earlier decision gave the proposal.
         state: ChangeState,
     },
     /// The request is not valid.
@@ -74,7 +76,7 @@ pub enum ChangeError {
 }
 
 impl Client {
-    /// Changes that need the approval of a second person.
+    /// Returns the client for changes that need the approval of a second person.
     pub fn changes(&self) -> ChangesClient {
         ChangesClient {
             client: self.clone(),
@@ -83,7 +85,8 @@ impl Client {
 }
 
 impl ChangesClient {
-    /// Stores a proposal below `changes/` and the prefix, and returns its key. `None` deletes a key.
+    /// Stores a proposal below `changes/` and the prefix, and returns the key of the proposal. A
+    /// value of `None` proposes to delete its key.
     pub async fn propose(
         &self,
         prefix: impl Into<String>,
@@ -94,8 +97,10 @@ impl ChangesClient {
             .await
     }
 
-    /// Like [`Self::propose`], together with secrets. They stay encrypted, and the rules of their keys decide who may reveal
-    /// them. Secrets need cluster version 3.
+    /// Stores a proposal with plain values and secrets, and returns its key; see [`Self::propose`].
+    ///
+    /// The secrets stay encrypted, and the rules of their keys decide who may reveal them. Secrets
+    /// need cluster version 3.
     pub async fn propose_with_secrets(
         &self,
         prefix: impl Into<String>,
@@ -180,7 +185,8 @@ impl ChangesClient {
         Ok(key)
     }
 
-    /// All proposals under a prefix, also those that were decided. An empty prefix: all.
+    /// Lists the proposals under a prefix, including those that were decided. An empty prefix
+    /// selects all proposals.
     pub async fn list(&self, prefix: &str) -> Result<Vec<StoredChange>, ReadError> {
         let range = KeyRange::prefix(format!("{}{prefix}", ProposedChange::PREFIX));
         let page = self
@@ -190,7 +196,7 @@ impl ChangesClient {
         Ok(page.entries.iter().filter_map(StoredChange::of).collect())
     }
 
-    /// One proposal. `None`: there is none with this key.
+    /// Reads the proposal with this key. Returns `None` if there is none.
     pub async fn get(&self, key: &Key) -> Result<Option<StoredChange>, ReadError> {
         let found = self.client.get(key.clone()).await?;
         Ok(found.and_then(|found| StoredChange::of(&found.entry)))
@@ -212,8 +218,9 @@ impl ChangesClient {
         self.apply(proposed, reason.into(), None).await
     }
 
-    /// Like [`Self::approve`], but starts a [rollout](crate::RolloutsClient) of the values for the services under `prefix`.
-    /// Also requires the right to write the rollout's record.
+    /// Approves a proposal like [`Self::approve`], and starts a [rollout](crate::RolloutsClient) of
+    /// its values for the services under `prefix`. The caller also needs the right to write the
+    /// rollout's record.
     pub async fn roll_out(
         &self,
         proposed: &StoredChange,
@@ -235,7 +242,7 @@ impl ChangesClient {
         self.apply(proposed, String::new(), Some(rollout)).await
     }
 
-    /// Rejects a proposal, or withdraws an own one.
+    /// Rejects a proposal, or withdraws the caller's own proposal.
     pub async fn reject(
         &self,
         proposed: &StoredChange,

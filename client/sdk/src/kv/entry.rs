@@ -11,21 +11,21 @@ use crate::Origin;
 /// One version of a key.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Entry {
-    /// The key.
+    /// The key that this version belongs to.
     pub key: Key,
-    /// The value; `None` if values were not requested, and in a deletion.
+    /// The value of this version; `None` if values were not requested, and in a deletion.
     pub value: Option<Value>,
     /// The revision that created the key.
     pub created: Revision,
-    /// The revision of this version.
+    /// The revision at which this version was written.
     pub modified: Revision,
-    /// Counts the puts since the key was created, starting with 1.
+    /// The number of puts since the key was created, starting with 1.
     pub version: u64,
     /// The lease that the key is attached to.
     pub lease: Option<LeaseId>,
-    /// Who wrote this version: `client/NAME` or `node/NAME`.
+    /// The identity that wrote this version: `client/NAME` or `node/NAME`.
     pub author: String,
-    /// The author's comment.
+    /// The comment that the author gave with the write.
     pub note: String,
     /// The time of the write, in cluster time.
     pub at: Timestamp,
@@ -68,7 +68,8 @@ impl Entry {
         }
     }
 
-    /// Whether it stands for a holder or a waiter of a lock or an election: its key is leased, and ends with the lease's id.
+    /// Whether the entry stands for a holder or a waiter of a lock or an election. The key of such
+    /// an entry is leased, and ends with the id of its lease.
     pub fn is_lock_key(&self) -> bool {
         (self.lease).is_some_and(|lease| lease.is_lock_key(self.key.as_bytes()))
     }
@@ -88,13 +89,13 @@ pub struct Found {
     pub revision: u64,
     /// Where the response comes from.
     pub origin: Origin,
-    /// Upper bound of the time since this was current. For a linearizable read, the duration of the
-    /// call.
+    /// An upper bound of the time since the entry was current. For a linearizable read, this is the
+    /// duration of the call.
     pub age: Duration,
 }
 
 impl Found {
-    /// The value.
+    /// The value of the key that was read. The value of a secret is empty.
     pub fn value(&self) -> &Value {
         self.entry.value.as_ref().unwrap_or(&EMPTY)
     }
@@ -106,9 +107,9 @@ static EMPTY: Value = Value::Text(String::new());
 /// Entries of a range at one revision.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Page {
-    /// Ordered by key.
+    /// The entries of this page, ordered by key.
     pub entries: Vec<Entry>,
-    /// The revision of all entries; 0: the store is empty.
+    /// The revision at which all entries were read; 0: the store is empty.
     pub revision: u64,
     /// Whether the range has further entries.
     pub more: bool,
@@ -118,7 +119,7 @@ pub struct Page {
     pub count: u64,
     /// Where the response comes from.
     pub origin: Origin,
-    /// Upper bound of the time since this was current.
+    /// An upper bound of the time since the entries were current.
     pub age: Duration,
 }
 

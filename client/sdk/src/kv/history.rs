@@ -18,29 +18,31 @@ pub use self::range::RangeHistory;
 /// One retained version of a key.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Version {
-    /// Key, revision, author, time and comment; the value if requested.
+    /// The key, revision, author, time and comment of the version. The value is included if
+    /// [`HistoryOptions::values`] was set.
     pub entry: Entry,
     /// Whether this version is a deletion.
     pub deleted: bool,
-    /// BLAKE3-256 of the typed value; empty for a deletion.
+    /// The BLAKE3-256 hash of the typed value; empty for a deletion.
     pub digest: Vec<u8>,
 }
 
 /// Options for reading a history.
 #[derive(Clone, Debug, Default)]
 pub struct HistoryOptions {
-    /// Maximum number of versions; 0: all retained ones. The history of a prefix exceeds it to complete its last revision.
+    /// The maximum number of versions; 0: all retained versions. The history of a prefix exceeds
+    /// this limit to complete its last revision.
     pub limit: u64,
-    /// Only versions before this revision; `None`: start with the latest.
+    /// Return only the versions before this revision; `None`: start with the latest.
     pub before: Option<Revision>,
-    /// Include the values.
+    /// Include the value of each version.
     pub values: bool,
 }
 
-/// Retained versions of a key, or of the keys below a prefix.
+/// The retained versions of a key, or of the keys below a prefix. Returned by [`Client::history`].
 ///
 /// ```no_run
-/// use holdfast_client::{Client, HistoryOptions, Revision};
+/// use holdfast_client::{Client, Revision, kv::HistoryOptions};
 ///
 /// # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
 /// let options = HistoryOptions { values: true, ..HistoryOptions::default() };
@@ -56,38 +58,39 @@ pub struct HistoryOptions {
 /// ```
 #[derive(Clone, Debug, PartialEq)]
 pub struct History {
-    /// Newest first.
+    /// The versions, newest first.
     pub versions: Vec<Version>,
-    /// Whether older versions exist. Continue with `before` set to the last revision.
+    /// Whether older versions exist. To read them, set [`HistoryOptions::before`] to the revision
+    /// of the last version.
     pub more: bool,
 }
 
 /// The differences between two revisions.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Diff {
-    /// Ordered by key.
+    /// The keys that differ, ordered by key.
     pub differences: Vec<Difference>,
-    /// The older revision.
+    /// The older of the two compared revisions.
     pub from: u64,
-    /// The newer revision.
+    /// The newer of the two compared revisions.
     pub to: u64,
 }
 
-/// A key that differs.
+/// A key that differs between two revisions.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Difference {
-    /// The key.
+    /// The key that differs.
     pub key: Key,
-    /// The older version; `None`: the key did not exist.
+    /// The version at the older revision; `None`: the key did not exist.
     pub before: Option<Entry>,
-    /// The newer version; `None`: the key does not exist.
+    /// The version at the newer revision; `None`: the key does not exist.
     pub after: Option<Entry>,
 }
 
 /// The result of a rollback.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RolledBack {
-    /// The new revision; `None`: nothing had to change.
+    /// The revision that the rollback has created; `None`: nothing had to change.
     pub revision: Option<Revision>,
     /// The number of changed keys.
     pub changed: u64,
@@ -96,19 +99,42 @@ pub struct RolledBack {
 /// How much history to retain for each key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retention {
-    /// Retain at least this many older versions, …
+    /// The number of older versions to retain regardless of their age.
     pub versions: u64,
-    /// … and all versions younger than this, …
+    /// How long to retain the versions beyond [`Retention::versions`].
     pub age: Duration,
-    /// … up to this size per key.
+    /// The maximum size of the history of one key, in bytes. It takes precedence over the number
+    /// and the age.
     pub bytes: u64,
 }
 
 impl Client {
     /// Returns the retained versions of a key, newest first.
     ///
-    /// A name that ends in `/` is a prefix, unless a key has that name. Its history has the versions of all keys below it. A
-    /// key that is deleted now is included if all changes of the prefix since its deletion are retained.
+    /// A name that ends in `/` is a prefix, unless a key has that name. The history of a prefix has
+    /// the versions of all keys below it. It includes a deleted key if all changes of the prefix
+    /// since the deletion are retained.
+    ///
+    /// # Errors
+    ///
+    /// * [`ReadError::Invalid`] if the name is not a valid key.
+    /// * [`ReadError::Denied`] if the client may not read the key or the prefix.
+    /// * [`ReadError::Unreachable`] if no server responds in time, and [`ReadError::Unauthorized`]
+    ///   if authentication fails.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_client::kv::HistoryOptions;
+    ///
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let options = HistoryOptions { limit: 10, ..HistoryOptions::default() };
+    /// for version in client.history("shop/greeting", options).await?.versions {
+    ///     let entry = version.entry;
+    ///     println!("revision {} by {}: {}", entry.modified, entry.author, entry.note);
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub async fn history<K>(&self, key: K, options: HistoryOptions) -> Result<History, ReadError>
     where
         K: TryInto<Key>,
@@ -191,7 +217,30 @@ impl Client {
         Ok(response.message.versions.iter().any(|it| it.withdrawn))
     }
 
-    /// Compares a range at two revisions; `to: None`: the latest.
+    /// Returns the keys of a range that differ between two revisions. If `to` is `None`, the second
+    /// revision is the latest one.
+    ///
+    /// # Errors
+    ///
+    /// * [`ReadError::Compacted`] or [`ReadError::Future`] if a revision is no longer available, or
+    ///   does not exist yet.
+    /// * [`ReadError::Denied`] if the client may not read the range.
+    /// * [`ReadError::Unreachable`] if no server responds in time, and [`ReadError::Unauthorized`]
+    ///   if authentication fails.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_client::KeyRange;
+    ///
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let opened = client.put("shop/mode", "open").await?.revision;
+    /// // Later:
+    /// for difference in client.diff(KeyRange::prefix("shop/"), opened, None).await?.differences {
+    ///     println!("{} has changed", difference.key);
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub async fn diff(
         &self,
         range: KeyRange,
@@ -243,6 +292,16 @@ impl Client {
     }
 
     /// Permanently discards all versions that were replaced before `revision`.
+    ///
+    /// # Errors
+    ///
+    /// * [`WriteError::Refused`] if the revision is already compacted
+    ///   ([`Reason::Compacted`](crate::Reason::Compacted)) or does not exist yet
+    ///   ([`Reason::Future`](crate::Reason::Future)).
+    /// * [`WriteError::Denied`] if the client lacks the capability `admin:history`.
+    /// * [`WriteError::Unreachable`] if no server accepts the request in time, and
+    ///   [`WriteError::Unauthorized`] if authentication fails.
+    /// * [`WriteError::Unknown`] if the versions may have been discarded.
     pub async fn compact(&self, revision: Revision) -> Result<(), WriteError> {
         let write = self.begin_write();
         let request = v1::CompactRequest {
@@ -254,7 +313,17 @@ impl Client {
         Ok(())
     }
 
-    /// Sets the retention for all keys with a prefix; `None`: the default.
+    /// Sets how much history the cluster retains for each key with a prefix. `None` restores the
+    /// default of 20 versions, 30 days and 1 MiB.
+    ///
+    /// # Errors
+    ///
+    /// * [`WriteError::Refused`] with [`Reason::TooMany`](crate::Reason::TooMany) if 256 other
+    ///   prefixes have their own retention.
+    /// * [`WriteError::Denied`] if the client lacks the capability `admin:history`.
+    /// * [`WriteError::Unreachable`] if no server accepts the request in time, and
+    ///   [`WriteError::Unauthorized`] if authentication fails.
+    /// * [`WriteError::Unknown`] if the retention may have been set.
     pub async fn set_retention(
         &self,
         prefix: impl Into<Vec<u8>>,

@@ -22,7 +22,28 @@ pub struct Pages<'a> {
 }
 
 impl Client {
-    /// Reads the latest version of a key. `None`: the key does not exist.
+    /// Reads the latest version of a key. Returns `None` if the key does not exist.
+    ///
+    /// The read sees every write that was acknowledged before the call. A secret has an empty value
+    /// here; [`SecretsClient::reveal`](crate::SecretsClient::reveal) returns its plaintext. To read
+    /// a value into your own type, use [`Client::get_as`].
+    ///
+    /// # Errors
+    ///
+    /// * [`ReadError::Invalid`] if the key is empty or longer than 1,024 bytes.
+    /// * [`ReadError::Denied`] if the client may not read the key.
+    /// * [`ReadError::Unreachable`] if no server responds in time, and [`ReadError::Unauthorized`]
+    ///   if authentication fails.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// if let Some(found) = client.get("shop/greeting").await? {
+    ///     println!("{} since revision {}", found.value(), found.entry.modified);
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub async fn get<K>(&self, key: K) -> Result<Option<Found>, ReadError>
     where
         K: TryInto<Key>,
@@ -31,7 +52,26 @@ impl Client {
         self.get_with(key, ReadOptions::default()).await
     }
 
-    /// Reads a key with options, such as an older revision or a local read.
+    /// Reads a key at an older revision, or from one node without a majority. Returns `None` if the
+    /// key does not exist at that revision.
+    ///
+    /// # Errors
+    ///
+    /// * [`ReadError::Compacted`] if the history no longer has the requested revision.
+    /// * [`ReadError::Future`] if the requested revision does not exist yet.
+    /// * The errors of [`Client::get`].
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_client::kv::{Consistency, ReadOptions};
+    ///
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// // Works without a majority, but the value may be out of date.
+    /// let options = ReadOptions { consistency: Consistency::Local, ..ReadOptions::default() };
+    /// let found = client.get_with("shop/greeting", options).await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn get_with<K>(
         &self,
         key: K,
@@ -63,8 +103,30 @@ impl Client {
         }))
     }
 
-    /// Reads one page of a range, or of a prefix given as text. To continue, pass `next` to [`KeyRange::continue_from`] and read
-    /// at the same `revision`, or use [`Client::range_all`].
+    /// Reads one page of a range, ordered by key. Text stands for all keys with that prefix.
+    ///
+    /// To read the next page, pass [`Page::next`] to [`KeyRange::continue_from`], and read at the
+    /// same [`Page::revision`]. [`Client::range_all`] does this for you.
+    ///
+    /// # Errors
+    ///
+    /// * [`ReadError::Denied`] if the client may not read the range.
+    /// * [`ReadError::Compacted`] or [`ReadError::Future`] if the requested revision is no longer
+    ///   available, or does not exist yet.
+    /// * [`ReadError::Unreachable`] if no server responds in time, and [`ReadError::Unauthorized`]
+    ///   if authentication fails.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_client::RangeOptions;
+    ///
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let options = RangeOptions { limit: 20, ..RangeOptions::default() };
+    /// let page = client.range("shop/", options).await?;
+    /// println!("the first {} of {} keys", page.entries.len(), page.count);
+    /// # Ok(()) }
+    /// ```
     pub async fn range(
         &self,
         range: impl Into<KeyRange>,
@@ -136,7 +198,30 @@ impl Client {
         }))
     }
 
-    /// Reads a whole range at one revision, page by page. `options.limit` is the page size.
+    /// Reads all keys of a range at one revision, ordered by key. Text stands for all keys with
+    /// that prefix.
+    ///
+    /// The client requests the range page by page. [`RangeOptions::limit`] is the size of a page
+    /// here, and does not limit the result.
+    ///
+    /// # Errors
+    ///
+    /// * [`ReadError::Compacted`] if the revision is compacted before the last page is read.
+    /// * The errors of [`Client::range`].
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_client::RangeOptions;
+    ///
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// for entry in client.range_all("shop/", RangeOptions::default()).await?.entries {
+    ///     if let Some(value) = entry.value {
+    ///         println!("{} = {value}", entry.key);
+    ///     }
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub async fn range_all(
         &self,
         range: impl Into<KeyRange>,

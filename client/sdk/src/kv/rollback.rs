@@ -28,27 +28,31 @@ use crate::{Client, Diff, ReadError, Reason, RolledBack, WriteError};
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct RollbackOptions {
-    /// A comment for the history. Empty: the restored revision.
+    /// A comment for the history. If it is empty, the comment names the restored revision.
     pub note: String,
-    /// A key that has become a secret gets its older value as plaintext. By default, that value is encrypted.
+    /// Restore the older value as plaintext if a key has become a secret since. By default, that
+    /// value is encrypted.
     pub replace_secrets: bool,
-    /// Keys whose version was pruned or destroyed stay as they are. By default, the rollback is refused.
+    /// Leave the keys as they are whose version was pruned or destroyed. By default, the rollback
+    /// is refused.
     pub skip_lost: bool,
-    /// More than 512 keys or 4 MiB take several revisions; check [`Batches::stopped`]. By default, they are refused.
+    /// Use several revisions for more than 512 keys or 4 MiB; then check [`Batches::stopped`]. By
+    /// default, such a rollback is refused.
     pub in_batches: bool,
 }
 
-/// What [`Client::rollback_with`] has done.
+/// The result of [`Client::rollback_with`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RollbackReport {
-    /// The last new revision; `None`: nothing had to change.
+    /// The last revision that the rollback has created; `None`: nothing had to change.
     pub revision: Option<Revision>,
     /// The number of changed keys.
     pub changed: u64,
-    /// Empty if the caller may not list the range.
+    /// The secrets and lost keys that the rollback has met. Empty if the caller may not list the
+    /// range.
     pub remarks: RollbackRemarks,
-    /// Its revisions.
+    /// The progress of the rollback, which may take several revisions.
     pub batches: Batches,
 }
 
@@ -58,7 +62,7 @@ pub struct RollbackReport {
 pub struct RollbackRemarks {
     /// The secrets that get an older value, or are deleted.
     pub secrets: Vec<Key>,
-    /// Those of them whose older value is plaintext.
+    /// The secrets whose older value is plaintext.
     pub were_plain: Vec<Key>,
     /// The keys that stay as they are, because their version was pruned or destroyed.
     pub lost: Vec<Key>,
@@ -66,23 +70,52 @@ pub struct RollbackRemarks {
     pub forgotten_until: Option<Revision>,
 }
 
-/// How far a change has come that may take several revisions. Nodes of earlier releases report no batches.
+/// The progress of a change that may take several revisions. Nodes of earlier releases report no
+/// batches.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Batches {
     /// The number of batches that were written, each as one revision.
     pub written: u64,
-    /// The number of all batches.
+    /// The number of batches that the whole change needs.
     pub planned: u64,
     /// Why the next batch failed. Repeat the call to write the rest.
     pub stopped: Option<String>,
-    /// A node failed meanwhile, and another one has continued. The numbers of batches leave out what the first had written.
+    /// Whether a node failed during the change, and another node has continued it. The numbers of
+    /// batches then leave out what the first node had written.
     pub resumed: bool,
 }
 
 impl Client {
-    /// Restores every key of a range to its state at revision `to`, in one new revision. A key that has become a secret
-    /// stays one. Keys with a lease stay as they are, and none returns.
+    /// Restores every key of a range to its state at revision `to`, in one new revision. `note` is
+    /// a comment for the history.
+    ///
+    /// Keys that were created since are deleted. A key that has become a secret stays a secret.
+    /// Keys with a lease stay as they are, and no leased key is brought back.
+    ///
+    /// # Errors
+    ///
+    /// After [`WriteError::Unknown`], the rollback may have been applied. After any other error,
+    /// nothing was written:
+    ///
+    /// * [`WriteError::Refused`] if a needed version was pruned ([`Reason::Compacted`]) or
+    ///   destroyed ([`Reason::Destroyed`]), or if more than 512 keys or 4 MiB would change
+    ///   ([`Reason::TooMany`]). [`Client::rollback_with`] has options for these cases.
+    /// * [`WriteError::Denied`] if the client may not change the keys.
+    /// * [`WriteError::Unreachable`] if no server accepts the request in time, and
+    ///   [`WriteError::Unauthorized`] if authentication fails.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_client::KeyRange;
+    ///
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let good = client.put("shop/price", 20).await?.revision;
+    /// client.put("shop/price", 2).await?;
+    /// client.rollback(KeyRange::prefix("shop/"), good, "the new price was wrong").await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn rollback(
         &self,
         range: KeyRange,
@@ -99,7 +132,28 @@ impl Client {
         Ok(RolledBack { revision, changed })
     }
 
-    /// Like [`Client::rollback`], with [`RollbackOptions`].
+    /// Restores every key of a range to its state at revision `to`, and can skip lost versions or
+    /// write in batches. Without options, it follows the rules of [`Client::rollback`].
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`Client::rollback`], except in the cases that the options allow. A rollback in
+    /// batches can also stop halfway and return `Ok`, so check [`Batches::stopped`].
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_client::{KeyRange, kv::RollbackOptions};
+    ///
+    /// # async fn example(client: holdfast_client::Client, good: holdfast_client::Revision) -> Result<(), Box<dyn std::error::Error>> {
+    /// let mut options = RollbackOptions::default();
+    /// options.in_batches = true;
+    /// let report = client.rollback_with(KeyRange::prefix("shop/"), good, options).await?;
+    /// if let Some(cause) = report.batches.stopped {
+    ///     println!("repeat the rollback to write the rest: {cause}");
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub async fn rollback_with(
         &self,
         range: KeyRange,
@@ -131,7 +185,24 @@ impl Client {
         }
     }
 
-    /// The changes that a rollback with [`RollbackOptions::skip_lost`] would undo. Needs only the right to read them.
+    /// Returns the changes that a rollback to revision `to` with [`RollbackOptions::skip_lost`]
+    /// would undo. The call changes nothing, and needs only the right to read the keys.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`Client::diff`].
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_client::KeyRange;
+    ///
+    /// # async fn example(client: holdfast_client::Client, good: holdfast_client::Revision) -> Result<(), Box<dyn std::error::Error>> {
+    /// let (diff, remarks) = client.preview_rollback(KeyRange::prefix("shop/"), good).await?;
+    /// println!("{} keys would change", diff.differences.len());
+    /// println!("{} keys cannot be restored", remarks.lost.len());
+    /// # Ok(()) }
+    /// ```
     pub async fn preview_rollback(
         &self,
         range: KeyRange,

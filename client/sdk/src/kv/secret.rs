@@ -36,18 +36,19 @@ use crate::{
     transport::{attempt::Attempt, node::Needs},
 };
 
-/// Operations on secrets. Created by [`Client::secrets`].
+/// Stores, generates, reveals and destroys secrets. Created by [`Client::secrets`].
+///
+/// # Examples
 ///
 /// ```no_run
-/// use holdfast_client::{Alphabet, Client, Recipe};
+/// use holdfast_client::kv::Recipe;
 ///
-/// # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
-/// let recipe = Recipe { length: 32, alphabet: Alphabet::Alphanumeric };
-/// client.secrets().generate("shop/db/password", &recipe, Default::default()).await?;
+/// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+/// let secrets = client.secrets();
+/// secrets.generate_if_absent("shop/db/password", &Recipe::default()).await?;
 ///
-/// let revealed = client.secrets().reveal("shop/db/password").await?;
-/// connect_database(revealed.secret.expose());
-/// # fn connect_database(password: &[u8]) {}
+/// let revealed = secrets.reveal("shop/db/password").await?;
+/// let password: &str = revealed.secret.text()?;
 /// # Ok(()) }
 /// ```
 #[derive(Clone, Debug)]
@@ -58,7 +59,7 @@ pub struct SecretsClient {
 /// A revealed secret.
 #[derive(Debug)]
 pub struct Revealed {
-    /// The plaintext.
+    /// The plaintext of the secret.
     pub secret: Secret,
     /// The version that was revealed, without its value.
     pub entry: Entry,
@@ -66,16 +67,16 @@ pub struct Revealed {
     pub revision: u64,
     /// Where the response comes from.
     pub origin: Origin,
-    /// Upper bound of the time since this was current: the duration of the call.
+    /// An upper bound of the time since the secret was current: the duration of the call.
     pub age: Duration,
 }
 
 /// The result of writing a secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SecretWritten {
-    /// The new revision.
+    /// The revision that the write has created.
     pub revision: Revision,
-    /// The key's new version.
+    /// The number of puts since the key was created, including this one.
     pub version: u64,
 }
 
@@ -88,7 +89,7 @@ pub(crate) enum SecretSize {
 }
 
 impl Client {
-    /// Operations on secrets.
+    /// Returns the client that stores, generates, reveals and destroys secrets.
     pub fn secrets(&self) -> SecretsClient {
         SecretsClient {
             client: self.clone(),
@@ -97,7 +98,33 @@ impl Client {
 }
 
 impl SecretsClient {
-    /// Writes a secret unconditionally.
+    /// Stores a secret of at most 1 MiB under a key, and replaces any earlier value.
+    ///
+    /// The server that receives the secret encrypts it before it enters the log.
+    ///
+    /// # Errors
+    ///
+    /// After [`WriteError::Unknown`], the write may have been applied. After any other error,
+    /// nothing was written:
+    ///
+    /// * [`WriteError::Invalid`] if the key is invalid, the secret is too large, or the secret has
+    ///   a [type](SecretType) and some nodes are too old for that.
+    /// * [`WriteError::Denied`] if the client may not write the key.
+    /// * [`WriteError::Refused`] if the cluster has no verified recovery key yet
+    ///   ([`Reason::NoKeyring`]), the write breaks a schema ([`Reason::Schema`]), or the store is
+    ///   full ([`Reason::StateFull`]).
+    /// * [`WriteError::Unreachable`] if no server accepts the request in time, and
+    ///   [`WriteError::Unauthorized`] if authentication fails.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let token = std::fs::read_to_string("/run/credentials/api_token")?;
+    /// let written = client.secrets().put("billing/api_token", token).await?;
+    /// println!("stored version {}", written.version);
+    /// # Ok(()) }
+    /// ```
     pub async fn put<K>(
         &self,
         key: K,
@@ -111,9 +138,30 @@ impl SecretsClient {
             .await
     }
 
-    /// Writes a secret with options: an expected version, a lease, a comment.
+    /// Stores a secret under a key, with a condition, a lease or a comment for the history.
     ///
-    /// An untyped secret gets the [type](SecretType) of the one that it replaces, if it fits.
+    /// An untyped secret gets the [type](SecretType) of the secret that it replaces, if it fits
+    /// that type.
+    ///
+    /// # Errors
+    ///
+    /// * [`WriteError::Conflict`] if the key is not in the state that
+    ///   [`SecretPutOptions::expected`] requires.
+    /// * [`WriteError::Refused`] with [`Reason::LeaseMissing`] if the lease has ended.
+    /// * The errors of [`SecretsClient::put`]. Only after [`WriteError::Unknown`] may the write
+    ///   have been applied.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_client::kv::SecretPutOptions;
+    ///
+    /// # async fn example(client: holdfast_client::Client, token: String) -> Result<(), Box<dyn std::error::Error>> {
+    /// let note = "yearly rotation".to_owned();
+    /// let options = SecretPutOptions { note, ..SecretPutOptions::default() };
+    /// client.secrets().put_with("billing/api_token", token, options).await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn put_with<K>(
         &self,
         key: K,
@@ -219,7 +267,29 @@ impl SecretsClient {
         Ok(Transacted::from_wire(response.await?.message)?)
     }
 
-    /// Generates a random secret and writes it. Returns the plaintext.
+    /// Generates a random secret in this process, stores it under a key, and returns its plaintext.
+    ///
+    /// The secret replaces any earlier value. To keep an existing secret, use
+    /// [`SecretsClient::generate_if_absent`].
+    ///
+    /// # Errors
+    ///
+    /// * [`WriteError::Invalid`] if the recipe's length is 0 or above 1 MiB, or the system's random
+    ///   number generator fails.
+    /// * The errors of [`SecretsClient::put_with`]. After [`WriteError::Unknown`], the new secret
+    ///   may have been stored, so reveal the key to find out.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_client::kv::{Alphabet, Recipe, SecretPutOptions};
+    ///
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let recipe = Recipe { length: 64, alphabet: Alphabet::Hex };
+    /// let options = SecretPutOptions::default();
+    /// let (token, written) = client.secrets().generate("shop/token", &recipe, options).await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn generate<K>(
         &self,
         key: K,
@@ -238,7 +308,30 @@ impl SecretsClient {
         Ok((secret, written))
     }
 
-    /// Generates a secret unless the key exists, like [`Client::put_if_absent`].
+    /// Generates and stores a random secret unless the key exists. Returns `true` if this call has
+    /// created the key.
+    ///
+    /// Several clients can call this at once, and only one secret is stored. If the node that
+    /// responds already has the key, the call needs no majority. If the write fails but the key
+    /// exists afterwards, the result is `false`.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`SecretsClient::generate`], and with [`WriteError::Denied`] if the client may
+    /// not read the key. After [`WriteError::Unknown`], the key may have been created, and you can
+    /// repeat the call.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_client::kv::Recipe;
+    ///
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// // Every instance runs this at its start, and all get the same secret.
+    /// client.secrets().generate_if_absent("shop/cookie_key", &Recipe::default()).await?;
+    /// let cookie_key = client.secrets().reveal("shop/cookie_key").await?.secret;
+    /// # Ok(()) }
+    /// ```
     pub async fn generate_if_absent<K>(&self, key: K, recipe: &Recipe) -> Result<bool, WriteError>
     where
         K: TryInto<Key>,
@@ -253,7 +346,27 @@ impl SecretsClient {
         create_unless(exists, self.generate(key.clone(), recipe, options)).await
     }
 
-    /// Reveals the latest version of a secret. The servers record this in the audit log.
+    /// Returns the plaintext of the latest version of a secret. The servers record this in the
+    /// audit log.
+    ///
+    /// # Errors
+    ///
+    /// * [`ReadError::Refused`] if the key does not exist ([`Reason::KeyMissing`]) or holds a plain
+    ///   value ([`Reason::NotPossible`]), or if the policy requires a reason
+    ///   ([`Reason::ReasonRequired`]). [`SecretsClient::reveal_with`] takes a reason.
+    /// * [`ReadError::Denied`] if the client may not reveal the key.
+    /// * [`ReadError::Invalid`] if the key is invalid.
+    /// * [`ReadError::Unreachable`] if no server responds in time, and [`ReadError::Unauthorized`]
+    ///   if authentication fails.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let revealed = client.secrets().reveal("shop/db/password").await?;
+    /// let password: &str = revealed.secret.text()?;
+    /// # Ok(()) }
+    /// ```
     pub async fn reveal<K>(&self, key: K) -> Result<Revealed, ReadError>
     where
         K: TryInto<Key>,
@@ -262,7 +375,27 @@ impl SecretsClient {
         self.reveal_with(key, RevealOptions::default()).await
     }
 
-    /// Reveals a secret with options: an older revision, a reason for the audit log.
+    /// Returns the plaintext of a secret, with a reason for the audit log or at an older revision.
+    ///
+    /// # Errors
+    ///
+    /// * [`ReadError::Refused`] if the key had no secret at that revision or the version is no
+    ///   longer retained ([`Reason::KeyMissing`]), or if the version was destroyed
+    ///   ([`Reason::Destroyed`]).
+    /// * [`ReadError::Future`] if the revision does not exist yet, and [`ReadError::Compacted`] if
+    ///   the version is pruned during the call.
+    /// * The errors of [`SecretsClient::reveal`].
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_client::kv::RevealOptions;
+    ///
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let options = RevealOptions { reason: "ticket 4711".into(), ..RevealOptions::default() };
+    /// let revealed = client.secrets().reveal_with("shop/db/password", options).await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn reveal_with<K>(
         &self,
         key: K,
@@ -340,7 +473,31 @@ impl SecretsClient {
     /// Destroys versions of a secret irrevocably, by deleting their encryption keys. Returns the
     /// number of destroyed versions.
     ///
-    /// Refused for what a certificate, a named key or an app still uses. Their own functions remove them.
+    /// By default, the call destroys all versions and deletes the key. [`DestroyOptions::revision`]
+    /// selects a single version.
+    ///
+    /// # Errors
+    ///
+    /// After [`WriteError::Unknown`], the versions may have been destroyed. Repeat the call to
+    /// complete it.
+    ///
+    /// * [`WriteError::Refused`] if there is no such secret ([`Reason::KeyMissing`]), or if a
+    ///   certificate, a named key or an app still uses it. Remove those with their own functions.
+    /// * [`WriteError::Denied`] if the client may not delete the key.
+    /// * [`WriteError::Invalid`] if the key is invalid.
+    /// * [`WriteError::Unreachable`] if no server accepts the request in time, and
+    ///   [`WriteError::Unauthorized`] if authentication fails.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_client::kv::DestroyOptions;
+    ///
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let count = client.secrets().destroy("shop/old_token", DestroyOptions::default()).await?;
+    /// println!("destroyed {count} versions");
+    /// # Ok(()) }
+    /// ```
     pub async fn destroy<K>(&self, key: K, options: DestroyOptions) -> Result<u64, WriteError>
     where
         K: TryInto<Key>,

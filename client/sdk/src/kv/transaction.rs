@@ -7,41 +7,43 @@ use crate::kv::entry::{Entry, InvalidResponse, entries};
 /// The result of a transaction.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Transacted {
-    /// The new revision, or the latest one if nothing changed.
+    /// The revision that the transaction has created, or the latest revision if it changed nothing.
     pub revision: u64,
-    /// Whether all conditions held.
+    /// Whether all conditions of the transaction held.
     pub succeeded: bool,
     /// The results of the executed operations, in order.
     pub results: Vec<OperationResult>,
 }
 
-/// The result of one operation.
+/// The result of one operation of a transaction.
 #[derive(Clone, Debug, PartialEq)]
 pub enum OperationResult {
-    /// A read.
+    /// The result of a read.
     Range {
-        /// Ordered by key.
+        /// The entries that were read, ordered by key.
         entries: Vec<Entry>,
         /// Whether the limit omitted entries.
         more: bool,
         /// The number of keys in the range.
         count: u64,
     },
-    /// A put.
+    /// The result of a put.
     Put {
-        /// The previous entry, if requested.
+        /// The entry that the put has replaced, if
+        /// [`Operation::with_previous`](crate::Operation::with_previous) requested it.
         previous: Option<Entry>,
     },
-    /// A delete.
+    /// The result of a delete.
     Delete {
         /// The number of deleted keys.
         deleted: u64,
-        /// The previous entries, if requested.
+        /// The deleted entries, if [`Operation::with_previous`](crate::Operation::with_previous)
+        /// requested them.
         previous: Vec<Entry>,
     },
-    /// A nested transaction.
+    /// The result of a nested transaction.
     Transaction {
-        /// Whether all of its conditions held.
+        /// Whether all conditions of the nested transaction held.
         succeeded: bool,
         /// The results of the executed operations, in order.
         results: Vec<OperationResult>,

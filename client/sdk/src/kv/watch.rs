@@ -26,17 +26,18 @@ use crate::{
 
 pub use self::item::{EventKind, WatchEvent, WatchItem};
 
-/// An open watch. It ends when dropped.
+/// A watch of a range of keys, created by [`Client::watch`]. The watch ends when it is dropped.
 ///
 /// A watch keeps a cursor, the revision up to which everything was delivered. After a lost
 /// connection it continues from there at any node. If that revision was compacted in the meantime,
 /// the server sends the current state of the range, which is delivered as [`WatchItem::Reset`].
 ///
-/// If the cluster has lost the history that was delivered, [`Watch::next`] fails with [`crate::Reason::Reverted`]. After
-/// [`crate::FleetClient::accept_revert`], the next call returns a [`WatchItem::Reset`], whose revision may be lower.
+/// If the cluster has lost the history that was delivered, [`Watch::next`] fails with
+/// [`crate::Reason::Reverted`]. After [`crate::FleetClient::accept_revert`], the next call returns
+/// a [`WatchItem::Reset`], whose revision may be lower.
 ///
 /// ```no_run
-/// use holdfast_client::{Client, WatchItem, WatchOptions};
+/// use holdfast_client::{Client, WatchItem, kv::WatchOptions};
 ///
 /// # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
 /// let mut watch = client.watch("shop/", WatchOptions::default());
@@ -88,7 +89,30 @@ enum Cursor {
 }
 
 impl Client {
-    /// Watches a range, or a prefix given as text. Connects when the first item is requested.
+    /// Creates a watch that delivers every change of a range once and in order, also across
+    /// failovers. Text stands for all keys with that prefix.
+    ///
+    /// The watch connects at the first call of [`Watch::next`] or [`Watch::established`], which
+    /// also report its errors. By default, it delivers only the changes after that moment. To miss
+    /// nothing before it, set [`WatchOptions::snapshot`] or [`WatchOptions::from`].
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_client::{WatchItem, kv::WatchOptions};
+    ///
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let options = WatchOptions { snapshot: true, ..WatchOptions::default() };
+    /// let mut watch = client.watch("shop/", options);
+    /// loop {
+    ///     match watch.next().await? {
+    ///         WatchItem::Reset { entries, .. } => println!("{} keys exist", entries.len()),
+    ///         WatchItem::Events { events, .. } => println!("{} changes", events.len()),
+    ///         _ => {}
+    ///     }
+    /// }
+    /// # }
+    /// ```
     pub fn watch(&self, range: impl Into<KeyRange>, options: WatchOptions) -> Watch {
         let range = range.into();
         Watch {
@@ -120,8 +144,33 @@ impl Client {
 }
 
 impl Watch {
-    /// Waits for the next item, across lost connections. Cancel safe: no item is lost if this call
-    /// is cancelled.
+    /// Waits for the next item of the watch, and reconnects if the connection is lost.
+    ///
+    /// This method is cancel safe: no item is lost if the call is cancelled.
+    ///
+    /// # Errors
+    ///
+    /// * [`WatchError::Denied`] if the client may not read the range, or loses that right.
+    /// * [`WatchError::Refused`] with [`Reason::Reverted`](crate::Reason::Reverted) if the cluster
+    ///   has lost the history that the watch has delivered.
+    /// * [`WatchError::Unreachable`] if no server was reachable for
+    ///   [`WatchOptions::give_up_after`]. By default, the watch never gives up.
+    /// * [`WatchError::Unauthorized`] if authentication fails, and [`WatchError::Invalid`] if this
+    ///   version cannot decode a message.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_client::WatchItem;
+    ///
+    /// # async fn example(mut watch: holdfast_client::Watch) -> Result<(), Box<dyn std::error::Error>> {
+    /// if let WatchItem::Events { events, .. } = watch.next().await? {
+    ///     for event in events {
+    ///         println!("{:?} {}", event.kind, event.entry.key);
+    ///     }
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub async fn next(&mut self) -> Result<WatchItem, WatchError> {
         loop {
             let response = match self.receive().await {
@@ -144,9 +193,28 @@ impl Watch {
         }
     }
 
-    /// Waits until the server has accepted the watch and returns the first revision that it will
-    /// deliver. No later change is missed. With a snapshot, this is `None` until [`Watch::next`]
-    /// has returned the snapshot.
+    /// Waits until a server has accepted the watch, and returns the first revision that the watch
+    /// will deliver. No later change is missed.
+    ///
+    /// With [`WatchOptions::snapshot`], the result is `None` until [`Watch::next`] has returned the
+    /// snapshot.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`Watch::next`].
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_client::kv::WatchOptions;
+    ///
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let mut watch = client.watch("jobs/7/", WatchOptions::default());
+    /// watch.established().await?;
+    /// // The watch delivers this write, and every change after it.
+    /// client.put("jobs/7/state", "requested").await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn established(&mut self) -> Result<Option<Revision>, WatchError> {
         while !self.connection.as_ref().is_some_and(|c| c.created) {
             let received = match self.connect() {
@@ -171,7 +239,7 @@ impl Watch {
         })
     }
 
-    /// The revision up to which everything was delivered; `None`: not known yet.
+    /// The revision up to which the watch has delivered every change; `None`: not known yet.
     pub fn delivered(&self) -> Option<u64> {
         match self.cursor {
             Cursor::From(from) => Some(from.saturating_sub(1)),
@@ -179,15 +247,16 @@ impl Watch {
         }
     }
 
-    /// Requests a progress notification, which arrives as an item. Does nothing while disconnected.
+    /// Asks the server for a [`WatchItem::Progress`], which [`Watch::next`] then returns. Does
+    /// nothing while the watch is disconnected.
     pub fn request_progress(&self) {
         if let Some(connection) = &self.connection {
             connection.request_progress();
         }
     }
 
-    /// Disconnects from the current node. The next item comes from another one. For callers that
-    /// found the node to be partitioned.
+    /// Disconnects the watch from its node, so that the next item comes from another node. Call
+    /// this if you have found that the node is partitioned.
     pub fn change_node(&mut self) {
         if let Some(connection) = self.connection.take() {
             self.avoid = Some(connection.node);

@@ -21,25 +21,51 @@ use crate::{
 /// The result of a put.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Written {
-    /// The new revision.
+    /// The revision that the put has created.
     pub revision: Revision,
-    /// The previous entry, if requested.
+    /// The entry that the put has replaced, if there was one and [`PutOptions::previous`] was set.
     pub previous: Option<Entry>,
 }
 
 /// The result of a delete.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Deleted {
-    /// The new revision; `None`: there was nothing to delete.
+    /// The revision that the delete has created; `None`: there was nothing to delete.
     pub revision: Option<Revision>,
     /// The number of deleted keys.
     pub deleted: u64,
-    /// The previous entries, if requested.
+    /// The deleted entries, if [`DeleteOptions::previous`] was set.
     pub previous: Vec<Entry>,
 }
 
 impl Client {
-    /// Writes a value unconditionally.
+    /// Stores a value under a key, and replaces any earlier value.
+    ///
+    /// A key has 1 to 1,024 bytes, and a value at most 1 MiB. The value keeps its type; see
+    /// [`Value`]. To store a secret, use [`SecretsClient::put`](crate::SecretsClient::put).
+    ///
+    /// # Errors
+    ///
+    /// After [`WriteError::Unknown`], the write may have been applied. After any other error,
+    /// nothing was written:
+    ///
+    /// * [`WriteError::Invalid`] if the key is invalid, or the value is sealed or malformed JSON.
+    /// * [`WriteError::Denied`] if the client may not write the key.
+    /// * [`WriteError::Refused`] if the value is too large ([`Reason::TooLarge`]) or breaks a
+    ///   schema ([`Reason::Schema`]), the key holds a secret ([`Reason::IsSecret`]), or the store
+    ///   is full ([`Reason::StateFull`]).
+    /// * [`WriteError::Unreachable`] if no server accepts the request in time, and
+    ///   [`WriteError::Unauthorized`] if authentication fails.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// client.put("shop/greeting", "hello").await?;
+    /// let written = client.put("shop/timeout_seconds", 30).await?;
+    /// println!("stored at revision {}", written.revision);
+    /// # Ok(()) }
+    /// ```
     pub async fn put<K>(&self, key: K, value: impl Into<Value>) -> Result<Written, WriteError>
     where
         K: TryInto<Key>,
@@ -48,8 +74,27 @@ impl Client {
         self.put_with(key, value, PutOptions::default()).await
     }
 
-    /// Writes a value unless the key exists, and returns whether it did. Safe when several clients do it at once. Needs no
-    /// quorum if the node that answers has the key.
+    /// Stores a value unless the key exists. Returns `true` if this call has created the key.
+    ///
+    /// Several clients can call this at once, and only one value is stored. If the node that
+    /// responds already has the key, the call needs no majority. If the write fails but the key
+    /// exists afterwards, the result is `false`.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`Client::put`], and with [`WriteError::Denied`] if the client may not read the
+    /// key. After [`WriteError::Unknown`], the key may have been created, and you can repeat the
+    /// call.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// if client.put_if_absent("shop/timeout_seconds", 30).await? {
+    ///     println!("stored the default");
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub async fn put_if_absent<K>(
         &self,
         key: K,
@@ -68,7 +113,32 @@ impl Client {
         create_unless(exists, self.put_with(key.clone(), value, options)).await
     }
 
-    /// Writes a value with options: an expected version, a lease, a comment.
+    /// Stores a value under a key, with a condition, a lease or a comment for the history.
+    ///
+    /// # Errors
+    ///
+    /// * [`WriteError::Conflict`] if the key is not in the state that [`PutOptions::expected`]
+    ///   requires.
+    /// * [`WriteError::Refused`] with [`Reason::LeaseMissing`] if the lease has ended.
+    /// * The errors of [`Client::put`]. Only after [`WriteError::Unknown`] may the write have been
+    ///   applied.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_client::{Expected, PutOptions, WriteError};
+    ///
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let found = client.get("shop/mode").await?.ok_or("no mode")?;
+    /// let expected = Some(Expected::At(found.entry.modified));
+    /// let options = PutOptions { expected, ..PutOptions::default() };
+    /// match client.put_with("shop/mode", "closed", options).await {
+    ///     Ok(written) => println!("closed at revision {}", written.revision),
+    ///     Err(WriteError::Conflict { .. }) => println!("another client has changed the mode"),
+    ///     Err(error) => return Err(error.into()),
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub async fn put_with<K>(
         &self,
         key: K,
@@ -122,7 +192,31 @@ impl Client {
         })
     }
 
-    /// Deletes a key.
+    /// Deletes a key. If the key does not exist, the call succeeds and [`Deleted::deleted`] is 0.
+    ///
+    /// The history keeps the earlier versions. To make those of a secret unreadable, use
+    /// [`SecretsClient::destroy`](crate::SecretsClient::destroy).
+    ///
+    /// # Errors
+    ///
+    /// After [`WriteError::Unknown`], the key may have been deleted. After any other error, nothing
+    /// was deleted:
+    ///
+    /// * [`WriteError::Invalid`] if the key is invalid.
+    /// * [`WriteError::Denied`] if the client may not delete the key.
+    /// * [`WriteError::Refused`] with [`Reason::Schema`] if a published schema requires the key.
+    /// * [`WriteError::Unreachable`] if no server accepts the request in time, and
+    ///   [`WriteError::Unauthorized`] if authentication fails.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// if client.delete("shop/banner").await?.deleted == 0 {
+    ///     println!("there was no banner");
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub async fn delete<K>(&self, key: K) -> Result<Deleted, WriteError>
     where
         K: TryInto<Key>,
@@ -133,6 +227,29 @@ impl Client {
     }
 
     /// Deletes all keys of a range in one revision.
+    ///
+    /// One call deletes at most 100,000 keys. To delete a key only if it is unchanged, pass
+    /// [`KeyRange::single`] and set [`DeleteOptions::expected`].
+    ///
+    /// # Errors
+    ///
+    /// * [`WriteError::Conflict`] if the key is not in the expected state.
+    /// * [`WriteError::Invalid`] if an expected state is set and the range is not a single key.
+    /// * [`WriteError::Refused`] with [`Reason::TooLarge`] if the range has too many keys.
+    /// * The errors of [`Client::delete`]. Only after [`WriteError::Unknown`] may the keys have
+    ///   been deleted.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_client::{KeyRange, kv::DeleteOptions};
+    ///
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let offers = KeyRange::prefix("shop/offers/");
+    /// let result = client.delete_range(offers, DeleteOptions::default()).await?;
+    /// println!("deleted {} keys", result.deleted);
+    /// # Ok(()) }
+    /// ```
     pub async fn delete_range(
         &self,
         range: KeyRange,
@@ -168,7 +285,42 @@ impl Client {
         })
     }
 
-    /// Runs a transaction atomically. `note` is a comment for the history.
+    /// Runs a transaction atomically, so that all its writes have one revision. `note` is a comment
+    /// for the history.
+    ///
+    /// A condition that does not hold is no error: the operations of [`Transaction::otherwise`]
+    /// run, and [`Transacted::succeeded`] is `false`. A transaction has at most 512 operations and
+    /// 4 MiB.
+    ///
+    /// # Errors
+    ///
+    /// After [`WriteError::Unknown`], the whole transaction may have been applied. After any other
+    /// error, nothing was written:
+    ///
+    /// * [`WriteError::Denied`] if the client lacks the right for a condition or an operation.
+    /// * [`WriteError::Refused`] if the transaction writes a key twice ([`Reason::DuplicateKey`]),
+    ///   exceeds a limit, or has a write that [`Client::put`] would refuse.
+    /// * [`WriteError::Invalid`] if the transaction has a secret, and some nodes are too old for
+    ///   that.
+    /// * [`WriteError::Unreachable`] if no server accepts the request in time, and
+    ///   [`WriteError::Unauthorized`] if authentication fails.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_client::{Key, kv::{Condition, Operation, Transaction}};
+    ///
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let owner = Key::new("jobs/7/owner")?;
+    /// let claim = Transaction::new()
+    ///     .when(Condition::absent(&owner))
+    ///     .then(Operation::put(&owner, "worker-3"))
+    ///     .then(Operation::put(&Key::new("jobs/7/state")?, "running"));
+    /// if !client.transact(claim, "claims job 7").await?.succeeded {
+    ///     println!("another worker has the job");
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub async fn transact(
         &self,
         transaction: Transaction,
@@ -192,8 +344,27 @@ impl Client {
         Ok(Transacted::from_wire(response.message)?)
     }
 
-    /// Describes the schemas and the rules of records that a transaction would break, without applying it. Requires the right
-    /// to read its keys.
+    /// Checks a transaction without applying it, and describes each schema or rule for records that
+    /// it would break. An empty list means that it breaks none.
+    ///
+    /// # Errors
+    ///
+    /// * [`ReadError::Denied`] if the client may not read the keys of the transaction.
+    /// * [`ReadError::Unreachable`] if no server responds in time, and [`ReadError::Unauthorized`]
+    ///   if authentication fails.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_client::{Key, kv::{Operation, Transaction}};
+    ///
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let change = Transaction::new().then(Operation::put(&Key::new("shop/port")?, "eighty"));
+    /// for problem in client.preview(change).await? {
+    ///     println!("{problem}");
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub async fn preview(&self, transaction: Transaction) -> Result<Vec<String>, ReadError> {
         let request = v1::CheckRequest {
             batches: Vec::new(),

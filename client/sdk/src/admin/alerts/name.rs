@@ -24,12 +24,12 @@ impl ReceiverName {
         KeyRange::prefix(format!("{}receivers/", Self::PREFIX))
     }
 
-    /// The key of the receiver.
+    /// The key that stores the receiver.
     pub fn receiver_key(&self) -> Key {
         self.key("receivers")
     }
 
-    /// The key of its rule.
+    /// The key that stores the receiver's rule.
     pub fn rule_key(&self) -> Key {
         self.key("rules")
     }

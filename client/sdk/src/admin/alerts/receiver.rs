@@ -9,25 +9,26 @@ use zeroize::Zeroize as _;
 
 use super::{AlertError, invalid};
 
-/// Where notifications go.
+/// A receiver of alerts: where notifications go, and with which credentials.
 ///
-/// A receiver with credentials is one secret, together with its address. Nobody can therefore direct stored credentials
-/// to another server.
+/// A receiver with credentials is stored as one secret, together with its address. Stored
+/// credentials therefore cannot be directed to another server.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct AlertReceiver {
-    /// Protocol and format.
+    /// The protocol and format of the notifications.
     pub kind: ReceiverKind,
-    /// The URL, or the name of the command.
+    /// The URL of the receiver, or the name of its command.
     pub target: String,
-    /// Whether the URL itself is a credential. Those of Slack and Teams, and all with a query, count as one anyway.
+    /// Whether the URL itself is a credential. URLs of Slack and Teams, and all URLs with a query,
+    /// always count as credentials.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub secret_url: bool,
     /// The user for SMTP, or for HTTP basic authentication.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
-    /// The user's password. Without a user, an HTTP bearer token.
+    /// The user's password. Without a user, it is sent as an HTTP bearer token.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub password: Option<String>,
     /// Certificates (PEM) to trust instead of those of the node's system.
@@ -61,7 +62,7 @@ pub enum ReceiverKind {
 }
 
 impl AlertReceiver {
-    /// A receiver without credentials. `target` is its URL, or the name of its command.
+    /// Creates a receiver without credentials. `target` is its URL, or the name of its command.
     pub fn new(kind: ReceiverKind, target: impl Into<String>) -> Self {
         Self {
             kind,
@@ -83,7 +84,7 @@ impl AlertReceiver {
         receiver.check().map(|()| receiver)
     }
 
-    /// Whether it is stored as a secret.
+    /// Whether the receiver is stored as a secret.
     pub fn is_secret(&self) -> bool {
         let is_chat = matches!(self.kind, ReceiverKind::Slack | ReceiverKind::Teams);
         is_chat || self.secret_url || self.password.is_some() || self.target.contains('?')
@@ -198,7 +199,7 @@ impl Drop for AlertReceiver {
 }
 
 impl ReceiverKind {
-    /// Every kind.
+    /// All kinds of receivers.
     pub const ALL: &[Self] = &[
         Self::Webhook,
         Self::Alertmanager,
@@ -208,7 +209,7 @@ impl ReceiverKind {
         Self::Command,
     ];
 
-    /// Its name in lower case.
+    /// The name of the kind in lower case.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Webhook => "webhook",

@@ -12,17 +12,17 @@ use crate::{Finding, Severity, units};
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct AlertRule {
-    /// The lowest severity. Default: warning.
+    /// The lowest severity that is sent. Default: warning.
     pub severity: Severity,
-    /// Only findings with these [ids](Finding::IDS). Default: empty, which means all.
+    /// Send only the findings with these [ids](Finding::IDS). Default: empty, which means all.
     pub only: Vec<String>,
-    /// No findings with these ids.
+    /// Send no findings with these ids.
     pub except: Vec<String>,
     /// How long a finding must last before it is sent, and be gone before it is resolved. Default: one minute, so that
     /// a restart causes no alert. At most a year.
     #[serde(with = "units::duration")]
     pub after: Duration,
-    /// The interval of reminders. Default: four hours. 10 s to a year.
+    /// The interval of reminders, from 10 s to a year. Default: four hours.
     #[serde(with = "units::duration")]
     pub repeat: Duration,
 }
@@ -54,7 +54,7 @@ impl AlertRule {
         rule.check().map(|()| rule)
     }
 
-    /// The rule as it is stored.
+    /// The rule as the JSON that the cluster stores.
     pub fn to_json(&self) -> String {
         serde_json::to_string(self).expect("a rule consists of text")
     }

@@ -16,11 +16,13 @@ pub struct RestoreOptions {
     pub sync: bool,
     /// Only return what would change.
     pub dry_run: bool,
-    /// A comment for the history. Empty: the revision of the backup.
+    /// A comment for the history. If it is empty, the comment names the revision of the backup.
     pub note: String,
-    /// A key that has become a secret gets its older value as plaintext. By default, that value is encrypted.
+    /// Restore the older value as plaintext if a key has become a secret since. By default, that
+    /// value is encrypted.
     pub replace_secrets: bool,
-    /// More than 512 keys or 4 MiB take several revisions; check [`Batches::stopped`]. By default, they are refused.
+    /// Use several revisions for more than 512 keys or 4 MiB; then check [`Batches::stopped`]. By
+    /// default, such a restore is refused.
     pub in_batches: bool,
     /// The content of a file of recovery shares, for a backup whose epoch the cluster lacks. The node receives the shares,
     /// and does not store them.
@@ -31,19 +33,19 @@ pub struct RestoreOptions {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RestoredKeys {
-    /// The new revision; `None`: nothing was written.
+    /// The revision that the restore has created; `None`: nothing was written.
     pub revision: Option<Revision>,
-    /// Its revisions.
+    /// The progress of the restore, which may take several revisions.
     pub batches: Batches,
-    /// The keys that differed.
+    /// The keys that differed from the backup.
     pub keys: Vec<RestoredKey>,
-    /// After a dry run, why the write would be refused, for instance by a schema.
+    /// After a dry run, the reasons why the write would be refused, for instance by a schema.
     pub objections: Vec<String>,
-    /// Names each destroyed secret and retired version that returns.
+    /// A warning for each destroyed secret and each retired version that the restore brings back.
     pub warnings: Vec<String>,
     /// The revision of the backup.
     pub backup_revision: u64,
-    /// The time of its state.
+    /// The time of the state in the backup.
     pub backup_at: Timestamp,
 }
 
@@ -51,26 +53,30 @@ pub struct RestoredKeys {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RestoredKey {
-    /// Its name.
+    /// The key that differed.
     pub key: Key,
-    /// Whether the cluster had it.
+    /// Whether the cluster had the key before the restore.
     pub existed: bool,
-    /// Whether the backup lacks it.
+    /// Whether the backup lacks the key.
     pub is_deleted: bool,
-    /// Whether it is a secret.
+    /// Whether the key holds a secret.
     pub is_secret: bool,
 }
 
 impl BackupClient {
-    /// Sends the content of a backup file of this cluster to a node, which writes the keys of `range` that differ as one
-    /// revision: at most 512 keys and 4 MiB without [`RestoreOptions::in_batches`].
-    /// Secrets are included and never leave the node. Needs `admin:backup` and the
-    /// right to write the range. After [`WriteError::Unknown`], repeat the call.
+    /// Restores the keys of a range from a backup of this cluster. `file` is the content of the
+    /// backup file.
     ///
-    /// Named keys and encryption certificates keep their newer versions. Missing versions return beside those, only to decrypt.
+    /// A node writes the keys that differ as one revision. Without [`RestoreOptions::in_batches`],
+    /// the limit is 512 keys and 4 MiB. Secrets are included and never leave the node. The caller
+    /// needs `admin:backup` and the right to write the range. After [`WriteError::Unknown`], repeat
+    /// the call.
+    ///
+    /// Named keys and encryption certificates keep their newer versions. Their missing versions are
+    /// restored beside the newer ones, and are used only to decrypt.
     ///
     /// ```no_run
-    /// use holdfast_client::{Client, KeyRange, RestoreOptions};
+    /// use holdfast_client::{Client, KeyRange, admin::RestoreOptions};
     ///
     /// # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
     /// let (file, range) = (std::fs::read("shop.backup")?, KeyRange::prefix("billing/"));

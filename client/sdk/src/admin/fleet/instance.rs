@@ -4,8 +4,11 @@ use std::{env, path::Path};
 
 use crate::Client;
 
-/// `NODE/PROGRAM`, or `HOST/PROGRAM` without a node name. Stable across restarts. If several
-/// processes of a program run on one host, name them explicitly.
+/// Returns the default name of this instance: `NODE/PROGRAM`, or `HOST/PROGRAM` without a node
+/// name.
+///
+/// The name is stable across restarts. If several processes of a program run on one host, name them
+/// explicitly.
 pub fn default_instance(node: Option<&str>) -> String {
     let host = match node {
         Some(node) => node.to_owned(),

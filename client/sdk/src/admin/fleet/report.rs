@@ -21,11 +21,11 @@ pub struct Subject {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ReportState {
-    /// In use.
+    /// The latest revision is in use.
     Applied,
-    /// It was rejected, and an older one is in use.
+    /// The latest revision was rejected, and an older one is in use.
     Rejected,
-    /// It has not been processed yet.
+    /// The latest revision has not been processed yet.
     Pending,
 }
 
@@ -35,7 +35,7 @@ pub enum ReportState {
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct Report {
-    /// The subject.
+    /// The configuration or file set that the report is about.
     pub subject: Subject,
     /// The state of the latest revision.
     pub state: ReportState,
@@ -54,7 +54,7 @@ pub struct Report {
     pub node: Option<String>,
     /// The roles whose overrides apply.
     pub roles: Vec<String>,
-    /// Files installed and hooks run by an agent.
+    /// The files that an agent has installed, and the hooks that it has run.
     pub items: Vec<ReportItem>,
     /// The active emergency override.
     pub override_in_use: Option<ReportedOverride>,
@@ -63,34 +63,34 @@ pub struct Report {
 /// A file that an agent installed, or a hook that it ran.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReportItem {
-    /// Its name.
+    /// The name of the file or the hook.
     pub name: String,
-    /// A hash of the content; empty: none.
+    /// A hash of the file's content; empty: none.
     pub digest: Vec<u8>,
     /// The result of the hook.
     pub result: String,
-    /// Whether it failed.
+    /// Whether the installation or the hook failed.
     pub failed: bool,
 }
 
-/// An emergency override.
+/// The emergency override that an instance reports as active.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReportedOverride {
-    /// Who signed it.
+    /// The identity that signed the override.
     pub signer: String,
-    /// When it expires.
+    /// When the override expires.
     pub expires: SystemTime,
-    /// The reason given by the signer.
+    /// The reason that the signer gave for the override.
     pub reason: String,
 }
 
 impl Subject {
-    /// The configuration under a prefix.
+    /// Creates the subject for the configuration under a prefix.
     pub fn config(prefix: impl AsRef<[u8]>) -> Self {
         Self::set_of(String::new(), prefix)
     }
 
-    /// A file set that is generated from the keys under a prefix.
+    /// Creates the subject for a file set that is generated from the keys under a prefix.
     pub fn set(name: impl Into<String>, prefix: impl AsRef<[u8]>) -> Self {
         Self::set_of(cut(&name.into(), limits::FLEET_NAME_BYTES), prefix)
     }
@@ -102,7 +102,7 @@ impl Subject {
         }
     }
 
-    /// The prefix.
+    /// The prefix of the keys that the subject uses.
     pub fn prefix(&self) -> &[u8] {
         &self.prefix
     }
@@ -132,7 +132,7 @@ impl Item for ReportItem {
 }
 
 impl Report {
-    /// `revision` is in use.
+    /// Creates a report that `revision` is in use.
     pub fn applied(subject: Subject, revision: u64) -> Self {
         Self {
             subject,
@@ -149,7 +149,7 @@ impl Report {
         }
     }
 
-    /// `offered` was rejected, and `revision` is still in use (0: none).
+    /// Creates a report that `offered` was rejected, and that `revision` is still in use (0: none).
     pub fn rejected(subject: Subject, revision: u64, offered: u64, why: impl fmt::Display) -> Self {
         Self {
             state: ReportState::Rejected,
@@ -159,7 +159,8 @@ impl Report {
         }
     }
 
-    /// `offered` has not been processed yet, and `revision` is still in use.
+    /// Creates a report that `offered` has not been processed yet, and that `revision` is still in
+    /// use.
     pub fn pending(subject: Subject, revision: u64, offered: u64, why: impl fmt::Display) -> Self {
         Self {
             state: ReportState::Pending,
@@ -235,7 +236,7 @@ impl Report {
 }
 
 impl ReportState {
-    /// `applied`, `rejected` or `pending`.
+    /// The name of the state: `applied`, `rejected` or `pending`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Applied => "applied",
@@ -283,7 +284,7 @@ impl ReportItem {
     }
 }
 
-/// `billing/`, `set nginx of web/`, or `app shop`.
+/// Formats the subject as `billing/`, `set nginx of web/` or `app shop`.
 impl fmt::Display for Subject {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let prefix = String::from_utf8_lossy(&self.prefix);

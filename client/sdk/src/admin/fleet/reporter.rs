@@ -40,7 +40,7 @@ use crate::{
 /// ```no_run
 /// use std::time::Duration;
 ///
-/// use holdfast_client::{Client, Report, Subject};
+/// use holdfast_client::{Client, admin::{Report, Subject}};
 ///
 /// # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
 /// let reporter = client.reporter("shop-3");
@@ -77,10 +77,12 @@ struct Shared {
 struct SenderTask(AbortHandle);
 
 impl Client {
-    /// Reports the state of this process to the cluster in the background; `kvctl fleet` lists it.
+    /// Creates a reporter, which sends the state of this process to the cluster in the background.
+    /// [`FleetClient::list`](crate::FleetClient::list) returns the reports.
+    ///
     /// `instance` distinguishes processes with the same identity. It must be stable across
-    /// restarts, since each name is listed separately: see [`crate::default_instance`]. Must be
-    /// called in a tokio runtime.
+    /// restarts, since each name is listed separately; see [`crate::default_instance`]. Call this
+    /// method in a tokio runtime.
     pub fn reporter(&self, instance: impl AsRef<str>) -> Reporter {
         let queue = ReportQueue::new(instance.as_ref(), &super::instance::program());
         let shared = Arc::new(Shared {
@@ -166,8 +168,8 @@ impl Reporter {
         }
     }
 
-    /// Waits until the latest report on every subject was accepted or rejected. Call it before the
-    /// process exits. `false`: not within `timeout`.
+    /// Waits until the latest report on every subject was accepted or rejected. Returns `false` if
+    /// that takes longer than `timeout`. Call this method before the process exits.
     pub async fn sent(&self, timeout: Duration) -> bool {
         let mut tried = self.shared.taken.subscribe();
         self.shared.queue.lock().flush(Instant::now());

@@ -8,27 +8,28 @@ use zeroize::Zeroizing;
 
 use super::Secret;
 
-/// The form of a generated secret.
+/// The length and the alphabet of a generated secret. The default is 32 letters and digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Recipe {
-    /// The number of characters, or bytes.
+    /// The length of the secret in characters, or in bytes for [`Alphabet::Bytes`].
     pub length: usize,
     /// The characters to choose from.
     pub alphabet: Alphabet,
 }
 
-/// A set of characters, chosen with equal probability.
+/// The characters of a generated secret. Each is chosen with equal probability.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Alphabet {
-    /// `A-Z`, `a-z`, `0-9`: safe in shells, URLs and configuration files.
+    /// Letters and digits (`A-Z`, `a-z`, `0-9`), which are safe in shells, URLs and configuration
+    /// files.
     #[default]
     Alphanumeric,
-    /// `0-9`.
+    /// The decimal digits `0-9`.
     Digits,
-    /// `0-9`, `a-f`.
+    /// The hexadecimal digits `0-9` and `a-f`.
     Hex,
-    /// `A-Z`, `a-z`, `0-9`, `-`, `_`.
+    /// The characters of URL-safe Base64: `A-Z`, `a-z`, `0-9`, `-` and `_`.
     Base64Url,
     /// All printable ASCII characters except the space.
     Printable,
@@ -76,13 +77,13 @@ impl Recipe {
         Ok(Secret::from(secret))
     }
 
-    /// The entropy in bits.
+    /// The entropy of a secret from this recipe, in bits.
     pub fn bits(&self) -> f64 {
         self.length as f64 * (self.alphabet.characters().len() as f64).log2()
     }
 }
 
-/// 32 letters and digits.
+/// The default recipe has 32 letters and digits.
 impl Default for Recipe {
     fn default() -> Self {
         Self {
@@ -110,7 +111,7 @@ impl Alphabet {
         Self::Bytes,
     ];
 
-    /// The name on the command line.
+    /// The name of the alphabet in lower case, such as `base64url`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Alphanumeric => "alphanumeric",

@@ -4,28 +4,30 @@ use holdfast_proto::v1;
 
 use crate::{Entry, kv::entry::InvalidResponse};
 
-/// An item of a watch.
+/// An item that [`Watch::next`](crate::Watch::next) returns.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub enum WatchItem {
-    /// Changes in order. A revision is never split over two items.
+    /// Changes of the watched range, in order. A revision is never split over two items.
     Events {
         /// All changes up to and including this revision were delivered.
         revision: u64,
         /// One event for each changed key and revision.
         events: Vec<WatchEvent>,
     },
-    /// All changes up to and including this revision were delivered.
+    /// A notification that the watch has delivered all changes up to and including a revision.
     Progress {
-        /// The revision.
+        /// The revision up to which all changes were delivered.
         revision: u64,
     },
-    /// Replaces all earlier state of the range. Sent first if a snapshot was requested, and after a
-    /// compaction removed the next revision or an operator accepted a revert.
+    /// The whole content of the range, which replaces all earlier state.
+    ///
+    /// It is the first item if a snapshot was requested. It also follows when a compaction has
+    /// removed the next revision, or an operator has accepted a revert.
     Reset {
-        /// The revision of the entries.
+        /// The revision at which the range had these entries.
         revision: u64,
-        /// Ordered by key.
+        /// All entries of the range, ordered by key.
         entries: Vec<Entry>,
     },
 }
@@ -33,11 +35,14 @@ pub enum WatchItem {
 /// A change of one key.
 #[derive(Clone, Debug, PartialEq)]
 pub struct WatchEvent {
-    /// The kind of change.
+    /// Whether the key was written or deleted.
     pub kind: EventKind,
-    /// The new version. For a deletion: key, revision, author, time and comment.
+    /// The new version of the key. For a deletion, it has only the key, revision, author, time and
+    /// comment.
     pub entry: Entry,
-    /// The previous version, if requested and still retained.
+    /// The previous version of the key, if
+    /// [`WatchOptions::previous`](crate::WatchOptions::previous) was set and the version is still
+    /// retained.
     pub previous: Option<Entry>,
 }
 
