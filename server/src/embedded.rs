@@ -58,7 +58,11 @@ use crate::{
     node::{IfRemoved, Node},
 };
 
-/// Opens or creates a replica.
+/// A builder that opens or creates a replica in your program.
+///
+/// Begin with [`Embedded::new`], describe the replica with [`listen`](Self::listen), [`cluster`](Self::cluster) and
+/// [`recovery_secret`](Self::recovery_secret), and call [`start`](Self::start). Make the same calls at every start of your
+/// program. The calls that describe the replica never fail, because `start` checks their arguments.
 #[derive(Clone)]
 #[must_use = "call `start`"]
 pub struct Embedded {
@@ -84,7 +88,23 @@ enum Origin {
 }
 
 impl Embedded {
-    /// The replica in this folder, which is created if necessary.
+    /// Begins to describe the replica in the folder `dir`.
+    ///
+    /// [`Embedded::start`] creates the folder if necessary. Give each replica its own folder, on a disk that survives a restart.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_server::Embedded;
+    ///
+    /// # async fn example(secret: &str) -> Result<(), Box<dyn std::error::Error>> {
+    /// let node = Embedded::new("/var/lib/shop/store")
+    ///     .listen("127.0.0.1:7101")
+    ///     .cluster(secret, ["127.0.0.1:7101"]) // a cluster of one
+    ///     .start()
+    ///     .await?;
+    /// # Ok(()) }
+    /// ```
     pub fn new(dir: impl Into<PathBuf>) -> Self {
         Self {
             dir: dir.into(),
@@ -99,46 +119,110 @@ impl Embedded {
         }
     }
 
-    /// The name of a new replica, unique in its cluster. Default: with [`Embedded::cluster`] its address, as in
-    /// `10-0-0-1-7101`, and otherwise the name of this machine.
+    /// Sets the name of a new replica: 1 to 63 of `a-z`, `0-9` and `-`, unique in its cluster.
+    ///
+    /// With [`Embedded::cluster`], the default is the replica's address, as in `10-0-0-1-7101`. Otherwise it is the name of this
+    /// machine. An existing replica keeps its name.
     pub fn name(mut self, name: impl Into<String>) -> Self {
         self.name = Some(name.into());
         self
     }
 
-    /// Where the replica listens for the others and for clients, `HOST:PORT`. Default: all interfaces with the port of
-    /// [`Embedded::advertise`], or else `127.0.0.1:7101`, which only others on this machine reach.
+    /// Sets the address, `HOST:PORT`, at which the replica listens for other replicas and for clients.
+    ///
+    /// The address must be in the list of [`Embedded::cluster`], unless you pass the listed address to [`Embedded::advertise`].
+    /// The default is all interfaces with the port of `advertise`. Without `advertise`, the default is `127.0.0.1:7101`, which
+    /// only programs on this machine reach.
+    ///
+    /// # Examples
+    ///
+    /// A replica that is alone can let the system choose a free port, for example in a test:
+    ///
+    /// ```no_run
+    /// use holdfast_server::Embedded;
+    ///
+    /// # async fn example(secret: &str) -> Result<(), Box<dyn std::error::Error>> {
+    /// let replica = Embedded::new("store").listen("127.0.0.1:0").cluster(secret, ["127.0.0.1:0"]);
+    /// let node = replica.start().await?;
+    /// println!("listening at {}", node.address());
+    /// # Ok(()) }
+    /// ```
     pub fn listen(mut self, address: impl Into<String>) -> Self {
         self.listen = Some(address.into());
         self
     }
 
-    /// The address at which the others reach the replica, if it differs from that of [`Embedded::listen`].
+    /// Sets the address, `HOST:PORT`, at which others reach the replica. The default is the address of [`Embedded::listen`].
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use holdfast_server::Embedded;
+    ///
+    /// let replica = Embedded::new("store").listen("0.0.0.0:7101").advertise("shop-1.example:7101");
+    /// ```
     pub fn advertise(mut self, address: impl Into<String>) -> Self {
         self.advertise = Some(address.into());
         self
     }
 
-    /// Where a new replica serves the etcd v3 API, `HOST:PORT`. Default: nowhere.
+    /// Makes a new replica serve the etcd v3 API at this address, `HOST:PORT`. By default, a replica does not serve that
+    /// API.
     pub fn etcd(mut self, address: impl Into<String>) -> Self {
         self.etcd = Some(address.into());
         self
     }
 
-    /// Encrypts the keys of a new replica on disk with a passphrase, which every start then needs. Default: they are
-    /// protected by the mode of their files.
+    /// Encrypts the keys of a new replica on disk with a passphrase, which every start then needs.
+    ///
+    /// By default, only the mode of their files protects the keys. A folder that was created without a passphrase stays
+    /// unencrypted, and its start logs a warning.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_server::Embedded;
+    ///
+    /// # fn example() -> Result<(), std::env::VarError> {
+    /// let replica = Embedded::new("store").passphrase(std::env::var("PASSPHRASE")?);
+    /// # Ok(()) }
+    /// ```
     pub fn passphrase(mut self, passphrase: impl Into<String>) -> Self {
         self.passphrase = Some(passphrase.into());
         self
     }
 
-    /// Makes this one of the replicas at these addresses. All get the same addresses, in any order, and the same secret of at
-    /// least 32 random characters.
+    /// Makes the replica a member of the cluster at these addresses.
+    ///
+    /// Give every replica the same secret of at least 32 random characters, and the same addresses, in any order. A final
+    /// newline is not part of the secret. The list has at most 15 addresses, and includes that of this replica.
     ///
     /// The lowest address founds the cluster, and only when every listed replica proves the secret, has the same list, and has
-    /// neither a cluster nor a begun join. [`Node::is_new_cluster`] tells whether that has happened. A replica whose address has
-    /// changed keeps its data and its membership, also if all addresses change. If the secret has changed too, the folder is a
-    /// copy, and needs [`Embedded::recover`]. A final newline is not part of the secret.
+    /// neither a cluster nor a begun join. [`Node::is_new_cluster`] tells whether that has happened.
+    ///
+    /// A replica whose address has changed keeps its data and its membership, also if all addresses change. If the secret has
+    /// changed too, the folder is a copy, and needs [`Embedded::recover`].
+    ///
+    /// # Errors
+    ///
+    /// This call does not fail. [`Embedded::start`] returns [`EmbeddedError::Bootstrap`] if the secret is too short, or if the
+    /// list is invalid or lacks this replica.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use std::env::var;
+    ///
+    /// use holdfast_server::Embedded;
+    ///
+    /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+    /// let node = Embedded::new("/var/lib/shop/store")
+    ///     .listen(var("ADDRESS")?) // 10.0.0.1:7101
+    ///     .cluster(var("CLUSTER_SECRET")?, ["10.0.0.1:7101", "10.0.0.2:7101", "10.0.0.3:7101"])
+    ///     .start()
+    ///     .await?;
+    /// # Ok(()) }
+    /// ```
     pub fn cluster(
         self,
         secret: impl Into<String>,
@@ -151,33 +235,63 @@ impl Embedded {
         }))
     }
 
-    /// Makes secrets work from the first start. The recovery key, which opens backups, is derived from this secret. It has at
-    /// least 32 random characters, differs from the cluster's secret, and is never stored.
+    /// Sets the secret that opens the cluster's backups, and makes secrets work from the first start.
     ///
-    /// If the cluster has another verified recovery key, that key stays, with a warning and a finding, until
-    /// [`Embedded::replace_recovery_key`]. The program also gets
-    /// the role `revealer`, but only once, so an administrator can take it back.
+    /// The cluster's recovery key is derived from this secret. The secret has at least 32 random characters, differs from the
+    /// secret of [`Embedded::cluster`], and is never stored. **Whoever has it and a backup can read every secret.**
+    ///
+    /// If the cluster has another verified recovery key, that key stays until you call [`Embedded::replace_recovery_key`]. A
+    /// warning and a finding report the difference.
+    ///
+    /// [`Node::client`] also gets the role `revealer`, which lets it read secrets. The role is granted only once, so an
+    /// administrator can take it back.
+    ///
+    /// # Errors
+    ///
+    /// This call does not fail. [`Embedded::start`] returns [`EmbeddedError::RecoverySecret`] if the secret cannot be used.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use std::env::var;
+    ///
+    /// use holdfast_server::{Embedded, client::kv::Recipe};
+    ///
+    /// # async fn example(replica: Embedded) -> Result<(), Box<dyn std::error::Error>> {
+    /// let node = replica.recovery_secret(var("RECOVERY_SECRET")?).start().await?;
+    /// let secrets = node.client().secrets();
+    /// secrets.generate_if_absent("shop/password", &Recipe::default()).await?;
+    /// # Ok(()) }
+    /// ```
     pub fn recovery_secret(mut self, secret: impl Into<String>) -> Self {
         self.recovery_secret = Some(Zeroizing::new(secret.into()));
         self
     }
 
-    /// If the folder is new, creates a cluster with this display name.
+    /// Makes a new replica create a cluster with this display name, which other replicas then [join](Embedded::join) with tokens.
+    ///
+    /// An existing replica stays in its cluster. Prefer [`Embedded::cluster`], with which all replicas make the same call.
     pub fn found(self, cluster: impl Into<String>) -> Self {
         self.with_origin(Origin::Founded(cluster.into()))
     }
 
-    /// If the folder is new, joins the cluster that created the token: see
-    /// [`create_token`](holdfast_client::ClusterClient::create_token) and `kvctl member token`.
+    /// Makes a new replica join the cluster that has created this token. An existing replica stays in its cluster.
+    ///
+    /// Prefer [`Embedded::cluster`]. You need a token only if the cluster has no secret, or after its CA was replaced. A client
+    /// of the cluster gets one from [`create_token`](holdfast_client::admin::ClusterClient::create_token).
     pub fn join(self, token: impl Into<String>) -> Self {
         self.with_origin(Origin::Joins(token.into()))
     }
 
-    /// Prefer [`Embedded::cluster`], which also opens the folders of this call. Here the first address founds a cluster
-    /// whenever it has no folder and finds none, so a second cluster can accept writes until the two meet.
+    /// Makes the replica a member of the cluster at these addresses, by the rules of earlier releases. Prefer
+    /// [`Embedded::cluster`], which takes the same arguments and opens the same folders.
+    ///
+    /// With `bootstrap`, the first address founds a cluster whenever it has no folder and finds no cluster. So a second cluster
+    /// can accept writes until the two meet.
     ///
     /// Whoever knows the secret can add a replica at an address of the list that has never joined, or whose member an
-    /// administrator has removed within the last day. So a replica that has lost its folder joins again after `kvctl member remove`.
+    /// administrator has removed within the last day. So a replica that has lost its folder joins again after you
+    /// [remove](holdfast_client::admin::ClusterClient::remove) its member.
     pub fn bootstrap(
         self,
         secret: impl Into<String>,
@@ -190,11 +304,40 @@ impl Embedded {
         }))
     }
 
-    /// Starts the replica.
+    /// Starts the replica. If its folder is new, the replica first founds or joins its cluster.
     ///
-    /// The first start with [`Embedded::cluster`] or [`Embedded::recovery_secret`] waits until the replica is ready, without a
-    /// time limit, and logs a warning that says for whom. Dropping the future ends the wait. Other starts return before there is
-    /// a leader: see [`Node::ready_within`].
+    /// The first start with [`Embedded::cluster`] or [`Embedded::recovery_secret`] waits until the replica is ready. It has no
+    /// time limit, and logs a warning that says what it is waiting for. Dropping the future ends the wait. Other starts return
+    /// before there is a leader, so a replica also starts alone. To wait for a leader, call [`Node::ready_within`].
+    ///
+    /// # Errors
+    ///
+    /// After an error, nothing is left running.
+    ///
+    /// * [`EmbeddedError::Bootstrap`], [`EmbeddedError::RecoverySecret`], [`EmbeddedError::Name`] or [`EmbeddedError::Token`]
+    ///   if an argument cannot be used.
+    /// * [`EmbeddedError::Missing`] if the folder has no replica, and you have named no cluster.
+    /// * [`EmbeddedError::Dir`] if the folder is in use, has other content, or is that of a fenced replica.
+    /// * [`EmbeddedError::Copy`] if the folder is a copy from another cluster.
+    /// * [`EmbeddedError::AddressTaken`] if the replica has moved to the address of another member.
+    /// * [`EmbeddedError::Init`] or [`EmbeddedError::Join`] if a new replica cannot found or join the cluster. A replica that has
+    ///   lost its folder is refused until you call [`Embedded::replace`].
+    /// * [`EmbeddedError::Start`] if the port is in use, the passphrase is wrong, or the member was removed or runs elsewhere.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use std::time::Duration;
+    ///
+    /// use holdfast_server::Embedded;
+    ///
+    /// # async fn example(secret: &str, addresses: Vec<String>) -> Result<(), Box<dyn std::error::Error>> {
+    /// let replica = Embedded::new("store").listen("10.0.0.1:7101").cluster(secret, addresses);
+    /// // Gives up if the other replicas of a new cluster do not appear.
+    /// let node = tokio::time::timeout(Duration::from_secs(300), replica.start()).await??;
+    /// node.client().put_if_absent("shop/greeting", "hello").await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn start(self) -> Result<Node, EmbeddedError> {
         let (dir, listed) = self.prepare().await?;
         let node = Node::start_or(dir, IfRemoved::Fail, listed).await?;
@@ -202,7 +345,7 @@ impl Embedded {
         Ok(node)
     }
 
-    /// The folder of the replica.
+    /// Returns the folder of the replica.
     pub fn dir(&self) -> &Path {
         &self.dir
     }
@@ -340,7 +483,7 @@ impl Embedded {
     }
 }
 
-/// Without the token, the secrets and the passphrase.
+/// Leaves out the token, the secrets and the passphrase.
 impl fmt::Debug for Embedded {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Embedded")

@@ -1,9 +1,9 @@
 //! A replicated store for settings, secrets and certificates, inside your program.
 //!
-//! Each instance of your program runs one replica. All get the same secret and the same list of addresses:
+//! Each instance of your program runs one replica. All replicas get the same secret and the same list of addresses:
 //!
 //! ```rust,no_run
-//! use holdfast_server::{Embedded, client::Recipe, client::Secret};
+//! use holdfast_server::{Embedded, client::Secret, client::kv::Recipe};
 //! use std::env::var;
 //!
 //! #[derive(serde::Deserialize)]
@@ -39,7 +39,7 @@
 //! }
 //! ```
 //!
-//! [`Embedded`] starts a [`Node`], and repairs one that has lost its folder. [`Node::client`] is the whole SDK, which is also the
+//! [`Embedded`] starts a [`Node`], and repairs one that has lost its folder. [`Node::client`] returns a client of the SDK, which is the
 //! module [`client`]. The other modules do what the commands of `kvd` do, such as [`init`], [`join`], [`backup`] and [`restore`].
 //!
 //! # Features
@@ -84,7 +84,7 @@ pub use holdfast_seal::Protector;
 pub use node::Node;
 pub use setup::{init, join, operator};
 
-/// Metadata of requests and responses.
+/// The names of gRPC metadata in requests and responses.
 pub mod observe {
     #[doc(inline)]
     pub use holdfast_kernel::gate::native::{CLUSTER, LEADER};

@@ -13,7 +13,7 @@ use tonic::{
     metadata::{Ascii, MetadataValue},
 };
 
-/// What the caller sent is not what it may send; `message` says why.
+/// Returns the status that refuses an invalid request. `message` says why the request is invalid.
 pub fn invalid(message: impl std::fmt::Display) -> Status {
     Reason::Invalid.status(message.to_string())
 }

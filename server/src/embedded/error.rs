@@ -7,36 +7,37 @@ use holdfast_proto::{NodeNameError, limits};
 
 use crate::{init::InitError, join::JoinError, node::StartError, restore::RestoreError};
 
-/// Why an embedded replica did not start. Nothing is left running.
+/// Why an embedded replica did not start, or why its repair failed. A failed start leaves nothing running.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum EmbeddedError {
-    /// The folder has no replica yet, and it is not known where one would come from.
+    /// The folder has no replica yet, and the program has named no cluster to found or join.
     #[error(
         "there is no replica in {}; call `cluster` with the addresses of all replicas, or `found` for the first one and `join` for the others",
         .0.display()
     )]
     Missing(PathBuf),
-    /// The name is invalid, or this machine has no usable name.
+    /// The name of the replica is invalid, or this machine has no usable name.
     #[error("{name:?} cannot be the name of a replica: {source}; choose one with `name`")]
     Name {
-        /// The name.
+        /// The name that was refused.
         name: String,
-        /// The reason.
+        /// Why the name is invalid.
         source: NodeNameError,
     },
-    /// The common settings of the replicas cannot be used.
+    /// The cluster's secret or the list of addresses cannot be used.
     #[error(transparent)]
     Bootstrap(#[from] BootstrapError),
-    /// No other replica founded the cluster in time.
+    /// No other replica has admitted this one in time. Only [`Embedded::bootstrap`](super::Embedded::bootstrap) has such a
+    /// time limit.
     #[error(
         "none of the other replicas admitted this one within {waited:.1?} ({last}); check that they are running, \
          with the same list of addresses"
     )]
     NoCluster {
-        /// How long this replica tried.
+        /// How long this replica has tried to join.
         waited: Duration,
-        /// The last problem of each replica.
+        /// The last problem with each of the other replicas.
         last: String,
     },
     /// The recovery secret cannot be used.
@@ -49,12 +50,12 @@ pub enum EmbeddedError {
          replicas with unused addresses, such as another port, and then with the new ones"
     )]
     AddressTaken {
-        /// The new address.
+        /// The new address of this replica.
         address: String,
-        /// The address in the folder.
+        /// The address that this replica had before.
         stored: String,
     },
-    /// The secret and all addresses differ from those with which the folder has run.
+    /// The folder is a copy: the secret and all addresses differ from those with which the folder has run.
     #[error(
         "{} is a copy from another cluster, because its secret and all addresses of its list have changed; no other node was \
          contacted. If it is the original, first start it with the new secret and its earlier addresses. To make a copy a cluster \
@@ -66,7 +67,7 @@ pub enum EmbeddedError {
     /// The cluster has not accepted the new recovery key.
     #[error("the replacement of the recovery key is not complete; repeat the call")]
     RecoveryKey(#[source] Box<holdfast_client::WriteError>),
-    /// A replacement needs the list of the replicas.
+    /// [`Embedded::replace`](super::Embedded::replace) was called without [`Embedded::cluster`](super::Embedded::cluster).
     #[error("`replace` needs the secret and the addresses of the replicas; call `cluster` first")]
     NoList,
     /// A restore would create a second cluster beside the one at this address.
@@ -108,14 +109,14 @@ pub enum EmbeddedError {
     Start(#[from] StartError),
 }
 
-/// Why the settings cannot be used.
+/// Why the cluster's secret or the list of the replicas' addresses cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BootstrapError {
-    /// The secret could be guessed.
+    /// The cluster's secret has only this many characters, so it could be guessed.
     #[error("the cluster's secret has {0} characters; use at least 32 random ones")]
     Short(usize),
-    /// The entry of the list with this number, from 1, is no address.
+    /// The entry of the list with this number is no usable address. The first entry has the number 1.
     #[error(
         "entry {0} of the list is no address at which others can reach a replica; write HOST:PORT, like 10.0.0.7:7101"
     )]
@@ -123,7 +124,7 @@ pub enum BootstrapError {
     /// An address is listed twice.
     #[error("{0} is listed twice; give each replica its own address")]
     Repeated(String),
-    /// The list is longer than a cluster can be.
+    /// The list has this many addresses, which is more than a cluster can have members.
     #[error("{0} addresses are listed, but a cluster has at most {max} members; let the other instances connect as clients", max = limits::MEMBERS)]
     TooMany(usize),
     /// This replica is not in the list.
@@ -131,9 +132,9 @@ pub enum BootstrapError {
         "{own} is not among the addresses of the replicas ({peers}); pass one of them to `listen` or `advertise`, and use the same list everywhere"
     )]
     NotListed {
-        /// Its address.
+        /// The address of this replica.
         own: String,
-        /// The list.
+        /// The listed addresses, separated by commas.
         peers: String,
     },
     /// A listed address belongs to a cluster that the secret does not identify.
@@ -143,7 +144,7 @@ pub enum BootstrapError {
          `Embedded::join`"
     )]
     OtherSecretOrCa {
-        /// Its address.
+        /// The address at which that cluster answers.
         peer: String,
     },
     /// This replica is alone in its cluster, and the other addresses serve another one with the same secret.

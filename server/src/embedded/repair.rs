@@ -27,13 +27,38 @@ use crate::{
 };
 
 impl Embedded {
-    /// Gives a replica that has lost its folder a new one: the cluster removes the member at this address, and admits a new
-    /// member. Needs [`Embedded::cluster`], and waits for a majority of the others. Does nothing if the folder has a replica.
-    /// If no replica has a cluster, it takes part in the founding. At a new address, the started replica removes the silent
-    /// member that has left the list, once every listed address answers as a voter with the same list.
+    /// Gives a replica that has lost its folder a new one. Call it before [`Embedded::start`].
     ///
-    /// The lost folder never starts again. That is why [`Embedded::start`] does not do this by itself: the disk may only be
-    /// unmounted.
+    /// The cluster removes the member at this address, and admits a new member. The call waits for a majority of the other
+    /// replicas, without a time limit. It does nothing if the folder has a replica. If no replica has a cluster, it takes part
+    /// in the founding.
+    ///
+    /// At a new address, the replica joins first. After its start, it removes the silent member that has left the list, once
+    /// every listed address answers as a voter with the same list.
+    ///
+    /// The lost folder never starts again. That is why `start` does not do this by itself: the disk may only be unmounted.
+    ///
+    /// # Errors
+    ///
+    /// * [`EmbeddedError::NoList`] if you have not called [`Embedded::cluster`].
+    /// * [`EmbeddedError::Bootstrap`] or [`EmbeddedError::Name`] if an argument cannot be used.
+    /// * [`EmbeddedError::Dir`] if the folder is in use, has other content, or is that of a fenced replica.
+    /// * [`EmbeddedError::Start`] if the replica cannot listen at its address.
+    /// * [`EmbeddedError::Init`] or [`EmbeddedError::Join`] if the replica cannot found or join the cluster.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_server::Embedded;
+    ///
+    /// # async fn example(secret: &str, addresses: Vec<String>) -> Result<(), Box<dyn std::error::Error>> {
+    /// let replica = Embedded::new("store").listen("10.0.0.1:7101").cluster(secret, addresses);
+    /// if std::env::args().any(|argument| argument == "--replace") {
+    ///     replica.replace().await?;
+    /// }
+    /// let node = replica.start().await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn replace(&self) -> Result<(), EmbeddedError> {
         let list = self
             .list()?
@@ -49,10 +74,37 @@ impl Embedded {
         Ok(())
     }
 
-    /// Examines this replica, which must be stopped, after most of the others were lost for good. See [`crate::recover`].
+    /// Prepares the recovery of a cluster from this stopped replica, after most of the others were lost for good.
     ///
-    /// If the previous start of the folder has called this too, it logs a warning, and the recovery does nothing. A copy, whose
-    /// secret and addresses have all changed, becomes a cluster with a new id and CA.
+    /// The call examines the replica, and changes none of its data. [`Recovery::apply`] then makes the replica the only voter.
+    /// **Writes that had not reached this replica are lost.** The other replicas join again if they start with empty folders.
+    ///
+    /// If the previous start of the folder has called `recover` too, the call logs a warning, and the recovery does nothing. A
+    /// copy of a folder, whose secret and addresses have all changed, becomes a cluster with a new id and CA.
+    ///
+    /// # Errors
+    ///
+    /// * [`RecoverError::QuorumAnswers`] if the cluster still has a majority. Use [`Embedded::replace`] for the lost replicas.
+    /// * [`RecoverError::NewerLog`] if another survivor has newer data. Recover that one.
+    /// * [`RecoverError::AlreadyRecovered`] if the cluster was recovered on another replica.
+    /// * [`RecoverError::NotMember`], [`RecoverError::KeyringClosed`] or [`RecoverError::Damaged`] if this replica lacks data or
+    ///   keys. Recover another one, or use [`Embedded::restore`].
+    /// * [`RecoverError::Dir`] if the folder has no replica or is in use, and [`RecoverError::NodeKey`] if its key does not open.
+    /// * [`RecoverError::List`] if the arguments of [`Embedded::cluster`] cannot be used.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_server::Embedded;
+    ///
+    /// # async fn example(secret: &str, addresses: Vec<String>) -> Result<(), Box<dyn std::error::Error>> {
+    /// let replica = Embedded::new("store").listen("10.0.0.1:7101").cluster(secret, addresses);
+    /// let recovery = replica.recover().await?;
+    /// println!("{recovery}"); // what the replica has, and what may be missing
+    /// recovery.apply().await?;
+    /// let node = replica.start().await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn recover(&self) -> Result<Recovery, RecoverError> {
         self.examine().await
     }
@@ -105,13 +157,36 @@ impl Embedded {
         Ok(is_copy)
     }
 
-    /// Fills the empty folder of this replica from a backup, after all replicas were lost. [`Embedded::recovery_secret`] opens
-    /// the backup. Call it on one replica; the others join when they start.
+    /// Fills the empty folder of this replica from a backup, after all replicas were lost.
     ///
-    /// The cluster gets a new id and CA, as with [`crate::restore`]. Refused while a listed replica serves a cluster.
+    /// Call it on one replica, before [`Embedded::start`]. The others join when they start with empty folders.
+    /// [`Embedded::recovery_secret`] opens the backup. The cluster gets a new id and CA, so clients outside your program need
+    /// new contexts.
     ///
-    /// If the folder comes from a restore already, this only logs a warning. But if the file is not the backup that the folder
-    /// has recorded, it fails with [`EmbeddedError::OtherBackup`].
+    /// If the folder already comes from a restore, the call only logs a warning, unless the file is another backup.
+    ///
+    /// # Errors
+    ///
+    /// * [`EmbeddedError::ClusterRuns`] if a listed replica still serves a cluster.
+    /// * [`EmbeddedError::OtherBackup`] if the folder was restored from another backup.
+    /// * [`EmbeddedError::Restore`] if the backup is missing or damaged, the recovery secret does not open it, or the folder has
+    ///   other content.
+    /// * [`EmbeddedError::Bootstrap`], [`EmbeddedError::RecoverySecret`] or [`EmbeddedError::Name`] if an argument cannot be used.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_server::Embedded;
+    ///
+    /// # async fn example(secret: &str, addresses: Vec<String>) -> Result<(), Box<dyn std::error::Error>> {
+    /// let replica = Embedded::new("store")
+    ///     .listen("10.0.0.1:7101")
+    ///     .cluster(secret, addresses)
+    ///     .recovery_secret(std::env::var("RECOVERY_SECRET")?);
+    /// replica.restore("/mnt/backups/shop.hfb").await?;
+    /// let node = replica.start().await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn restore(&self, backup: impl Into<PathBuf>) -> Result<(), EmbeddedError> {
         self.restore_from(backup.into()).await
     }

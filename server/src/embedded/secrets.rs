@@ -31,10 +31,31 @@ enum Step {
 }
 
 impl Embedded {
-    /// Makes the secret of [`Embedded::recovery_secret`] open all later backups, in place of a secret that has leaked or is
-    /// lost. `node` is the running replica. Waits for a majority, and does nothing if the cluster has this key already.
+    /// Makes the secret of [`Embedded::recovery_secret`] open all later backups, in place of a secret that has leaked or is lost.
+    ///
+    /// Give all replicas the new secret, and make this call on one of them. `node` is the running replica. The call waits for a
+    /// majority, and does nothing if the cluster has this key already.
     ///
     /// Earlier backups still open with the earlier secret, and only with that one.
+    ///
+    /// # Errors
+    ///
+    /// * [`EmbeddedError::RecoverySecret`] if the new secret is missing or cannot be used.
+    /// * [`EmbeddedError::RecoveryKey`] if a write has failed. The key may have been replaced already, so repeat the call.
+    /// * [`EmbeddedError::Start`] if the replica fails or is fenced meanwhile.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_server::Embedded;
+    ///
+    /// # async fn example(replica: Embedded) -> Result<(), Box<dyn std::error::Error>> {
+    /// let replica = replica.recovery_secret(std::env::var("NEW_RECOVERY_SECRET")?);
+    /// let node = replica.clone().start().await?;
+    /// replica.replace_recovery_key(&node).await?;
+    /// node.client().backups().create(None).await?; // a backup that the new secret opens
+    /// # Ok(()) }
+    /// ```
     pub async fn replace_recovery_key(&self, node: &Node) -> Result<(), EmbeddedError> {
         self.impose_recovery_key(node).await
     }

@@ -34,7 +34,7 @@ pub trait Vitals: Send + Sync + 'static {
     }
 }
 
-/// A running HTTP port. Dropping it stops it.
+/// A running HTTP port. Dropping this value closes the port.
 pub struct HttpServer {
     address: SocketAddr,
     stop: CancellationToken,
@@ -44,9 +44,9 @@ pub struct HttpServer {
 #[derive(Debug, thiserror::Error)]
 #[error("the HTTP port {address} of --http cannot be used; {}", holdfast_os::net::listen_advice(.source))]
 pub struct HttpError {
-    /// The requested address.
+    /// The address at which the port should have been opened.
     pub address: String,
-    /// The cause.
+    /// The error of the operating system.
     #[source]
     pub source: io::Error,
 }
@@ -82,7 +82,7 @@ impl HttpServer {
         })
     }
 
-    /// The address that it listens on.
+    /// Returns the address at which the HTTP port listens.
     pub fn address(&self) -> SocketAddr {
         self.address
     }

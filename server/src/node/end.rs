@@ -9,11 +9,24 @@ use holdfast_kernel::{dir::DirError, tasks::membership};
 use super::{IfRemoved, Node, StartError, Stopped};
 
 impl Node {
-    /// Stops the node: transfers leadership, completes pending requests, ends watches with a hint to use another node, and
-    /// marks the shutdown as clean.
+    /// Stops the node in an orderly way. Its folder and ports are free when the call returns.
+    ///
+    /// The node transfers its leadership, completes pending requests, ends watches with a hint to use another node, and marks
+    /// the shutdown as clean.
     ///
     /// Calls of [`Node::client`] that wait for a lock or an election fail, and leave its queue. A lock that the program still
-    /// holds ends with its lease.
+    /// holds ends with its lease, so release it first.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_server::Node;
+    ///
+    /// # async fn example(node: Node) -> Result<(), Box<dyn std::error::Error>> {
+    /// node.client().put("shop/mode", "closed").await?;
+    /// node.shutdown().await;
+    /// # Ok(()) }
+    /// ```
     pub async fn shutdown(self) {
         self.stop_serving().await;
     }
@@ -89,8 +102,24 @@ impl Node {
         }
     }
 
-    /// Waits until the node stops unexpectedly, and returns the reason. For an embedded replica, that includes being removed or
-    /// fenced.
+    /// Waits until the node stops unexpectedly, and returns the reason.
+    ///
+    /// An embedded replica also stops when it was removed or is fenced, for example after a recovery on another replica. Its
+    /// settings then never change again, so end your program. You can cancel the wait without an effect on the node.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_server::Node;
+    ///
+    /// # async fn example(node: Node) -> Result<(), Box<dyn std::error::Error>> {
+    /// tokio::select! {
+    ///     stopped = node.wait() => return Err(stopped.into()),
+    ///     signal = tokio::signal::ctrl_c() => signal?,
+    /// }
+    /// node.shutdown().await;
+    /// # Ok(()) }
+    /// ```
     pub async fn wait(&self) -> Stopped {
         let ended = |what: &str| Stopped {
             why: format!("its {what} stopped; see the log"),

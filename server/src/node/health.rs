@@ -7,7 +7,8 @@ use holdfast_kernel::{context::NodeContext, health::replication::STALLED_SYNC_MS
 
 use super::handle::{NodeHandle, STOPPED};
 
-/// The health of a node. It does not keep the node or its folder.
+/// A handle that reports the health of a node, from [`Node::health`](super::Node::health). The handle keeps neither the
+/// node nor its folder.
 #[derive(Clone)]
 pub struct Health {
     node: NodeHandle,
@@ -28,7 +29,11 @@ impl Health {
         }
     }
 
-    /// Whether the process works; otherwise the reason.
+    /// Checks that the node works, with or without a majority. Use it for a liveness probe.
+    ///
+    /// # Errors
+    ///
+    /// Returns the reason if the node has failed, is fenced or has stopped.
     pub fn alive(&self) -> Result<(), String> {
         self.check(alive)
     }
@@ -51,12 +56,17 @@ impl Health {
         self.read(|context| context.findings.conditions.lock().clone())
     }
 
-    /// Whether requests should be sent here; otherwise the reason.
+    /// Checks that requests should be sent to this node. Use it for a readiness probe.
+    ///
+    /// # Errors
+    ///
+    /// Returns the reason if the node is not [alive](Health::alive), is stopping or has not completed its join, if its disk
+    /// hangs, or if it knows no leader with a majority of the voters.
     pub fn ready(&self) -> Result<(), String> {
         self.check(ready)
     }
 
-    /// Whether there is a leader with a majority of the voters.
+    /// Returns whether there is a leader with a majority of the voters.
     pub fn has_quorum(&self) -> bool {
         self.read(|context| *context.quorum.borrow())
     }

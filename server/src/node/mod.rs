@@ -1,6 +1,6 @@
-//! Starts and stops a node: its replica, services, tasks and listeners.
+//! A running [`Node`]: its client, its [`Health`], and its end.
 //!
-//! What a node does with a request and what it does on its own belong to the kernel, the etcd API and the features.
+//! [`Embedded::start`](crate::Embedded::start) starts a node in your program.
 
 mod bootstrap;
 mod clones;
@@ -57,8 +57,10 @@ use crate::{
 
 pub use self::health::Health;
 
-/// A running node, with threads of its own. Dropping it without [`Node::shutdown`] is like a power loss: when `drop` returns,
-/// the node has stopped, and its folder and ports are free.
+/// A running node, with threads of its own. [`Embedded::start`](crate::Embedded::start) returns one.
+///
+/// Keep the node for as long as your program runs, and use the store through [`Node::client`]. Dropping the node without
+/// [`Node::shutdown`] is like a power loss: when `drop` returns, the node has stopped, and its folder and ports are free.
 pub struct Node {
     handle: NodeHandle,
     context: Arc<NodeContext>,
@@ -97,18 +99,18 @@ struct EtcdApi {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
-    /// Keys, certificates or settings in the node's folder.
+    /// The keys, certificates or settings in the node's folder cannot be used.
     #[error(transparent)]
     Dir(#[from] DirError),
-    /// The node key.
+    /// The node key cannot be opened, for example because the passphrase is missing or wrong.
     #[error("the node key cannot be opened")]
     NodeKey(#[from] holdfast_kernel::dir::NodeKeyFileError),
-    /// The address is in use, does not belong to this machine, or could not be looked up.
+    /// The node cannot listen: its address is in use, does not belong to this machine, or could not be looked up.
     #[error("cannot listen on {address}: {source}; {}", holdfast_os::net::listen_advice(.source))]
     Listen {
-        /// `HOST:PORT`.
+        /// The address at which the node tried to listen, `HOST:PORT`.
         address: String,
-        /// What the system said.
+        /// The error of the operating system.
         source: io::Error,
     },
     /// Another process runs as this member, or did at an earlier start of this folder.
@@ -119,13 +121,14 @@ pub enum StartError {
         "this replica was removed from its cluster; to join as a new member, empty its folder and start again"
     )]
     Removed,
-    /// The same, but the folder has versions of keys that data may need. The text names them.
+    /// The folder of an embedded replica is that of a removed member, and has versions of keys that data may need. The text
+    /// names those versions.
     #[error("{0}")]
     RemovedWithKeys(String),
-    /// The replica.
+    /// The node's replica did not start, for example because its log or snapshot cannot be read.
     #[error("the replica did not start")]
     Replica(#[from] holdfast_raft::StartError),
-    /// The services.
+    /// The node's threads, audit log or services did not start. The text gives the cause.
     #[error("the services did not start: {0}")]
     Services(String),
 }
@@ -134,7 +137,7 @@ pub enum StartError {
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("the node had to stop: {why}")]
 pub struct Stopped {
-    /// What happened and what to do.
+    /// Why the node has stopped, and what to do.
     pub why: String,
 }
 
@@ -142,15 +145,25 @@ pub struct Stopped {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the node is not ready after {:.1} s: {why}", waited.as_secs_f64())]
 pub struct NotReady {
-    /// How long the caller waited.
+    /// How long the caller has waited for the node.
     pub waited: Duration,
-    /// The reason.
+    /// Why the node is not ready.
     pub why: String,
 }
 
 impl Node {
-    /// Starts the node of a folder: opens its files, binds its ports and starts its services. The first node of a cluster
-    /// forms the cluster on its first start. Returns before there is a leader; see [`Node::ready`].
+    /// Starts the node of an existing folder, as `kvd run` does. To embed a replica, use
+    /// [`Embedded::start`](crate::Embedded::start), which also creates the folder.
+    ///
+    /// The call opens the node's files, binds its ports and starts its services. The first node of a cluster forms the cluster
+    /// on its first start. The call returns before there is a leader. To wait for one, call [`Node::ready_within`].
+    ///
+    /// # Errors
+    ///
+    /// * [`StartError::Listen`] if a port cannot be opened.
+    /// * [`StartError::Dir`], [`StartError::NodeKey`] or [`StartError::Replica`] if the folder, its keys or its data cannot be used.
+    /// * [`StartError::Cloned`] if another process runs as this member.
+    /// * [`StartError::Services`] if the node's threads or its audit log do not start.
     pub async fn start(dir: NodeDir) -> Result<Self, StartError> {
         Self::start_or(dir, IfRemoved::Report, None).await
     }
@@ -340,12 +353,13 @@ impl Node {
         }
     }
 
-    /// The address for clients and peers.
+    /// Returns the address at which the node listens for clients and peers. With port 0, it has the port that the system
+    /// chose.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// The address of its etcd API, if it has one.
+    /// Returns the address of the node's etcd API, if the node serves that API.
     pub fn etcd_address(&self) -> Option<SocketAddr> {
         self.etcd.as_ref().map(|etcd| etcd.address)
     }
@@ -358,32 +372,67 @@ impl Node {
         }
     }
 
-    /// Its name.
+    /// Returns the name of the node.
     pub fn name(&self) -> &NodeName {
         &self.context.name
     }
 
-    /// Its folder.
+    /// Returns the folder of the node.
     pub fn dir(&self) -> &NodeDir {
         &self.dir
     }
 
-    /// Its replica, for tests and tools.
+    /// Returns the node's Raft replica, for tests and tools.
     pub fn replica(&self) -> &Replica {
         &self.context.replica
     }
 
-    /// Its health. After the node has stopped, the handle says so.
+    /// Returns a handle that reports the health of the node. After the node has stopped, the handle says so.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_server::Node;
+    ///
+    /// # fn example(node: &Node) {
+    /// let health = node.health(); // can move into the handler of your health check
+    /// let (status, text) = match health.ready() {
+    ///     Ok(()) => (200, "ready".to_owned()),
+    ///     Err(why) => (503, why),
+    /// };
+    /// # }
+    /// ```
     pub fn health(&self) -> Health {
         Health::of(self.handle.clone())
     }
 
-    /// A client of the cluster through this node, without a network connection. Its identity is `client/embedded`, which may
-    /// do everything except reveal secrets until the policy is changed. It works in any tokio runtime, and does not keep the
-    /// node running.
+    /// Returns a client of the cluster that calls this node without a network connection.
+    ///
+    /// The client has the identity `client/embedded`, which by default may do everything except reveal secrets.
+    /// [`Embedded::recovery_secret`](crate::Embedded::recovery_secret) also lets it reveal them. The client works in any tokio
+    /// runtime that has timers. It does not keep the node running: after the node has stopped, its calls fail at once.
     ///
     /// Settings, certificates and keys keep their caches in the node's folder by default, so a program starts with its last good
-    /// state. All its caches are encrypted with a key that is derived from the node key.
+    /// state. All caches of the client are encrypted with a key that is derived from the node key.
+    ///
+    /// # Examples
+    ///
+    /// The client also manages the cluster, such as its members and backups:
+    ///
+    /// ```no_run
+    /// use holdfast_server::Node;
+    ///
+    /// # async fn example(node: &Node) -> Result<(), Box<dyn std::error::Error>> {
+    /// let client = node.client();
+    /// client.put("shop/greeting", "hello").await?;
+    ///
+    /// for member in client.cluster().member_list().await?.members {
+    ///     println!("{} at {}", member.name, member.address);
+    /// }
+    /// let made = client.backups().create(None).await?;
+    /// println!("{} has the backup {}", made.backup.member_name, made.backup.name);
+    /// # Ok(()) }
+    /// ```
     pub fn client(&self) -> Client {
         let NodeContext { name, cluster, .. } = &*self.context;
         let node = Arc::new(InProcessNode {
@@ -394,21 +443,46 @@ impl Node {
             .following_quorum(self.context.lacks_quorum.clone())
     }
 
-    /// A channel for the generated clients of `holdfast_proto::v1`, with the identity of [`Node::client`]. Must be called in a
-    /// tokio runtime.
+    /// Returns a channel for the generated clients of `holdfast_proto::v1`, with the identity of [`Node::client`].
+    ///
+    /// # Panics
+    ///
+    /// Panics if it is called outside a tokio runtime.
     pub fn channel(&self) -> Channel {
         let caller = Caller::embedded(&self.context.cluster);
         connection::channel(self.local.clone(), caller)
     }
 
     /// Waits until the node is ready: its join is complete, and there is a leader with a majority of the voters.
+    ///
+    /// The wait has no time limit, even if the node has failed. [`Node::ready_within`] has a limit, and returns the reason.
     pub async fn ready(&self) {
         while self.health().ready().is_err() {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Like [`Node::ready`], for at most `timeout`. The error is the reason why it is not ready now.
+    /// Waits at most `timeout` until the node is ready: its join is complete, and there is a leader with a majority of the voters.
+    ///
+    /// A node that is not ready still serves settings, certificates and keys from its own data. So wait only if your program is
+    /// useless without a majority.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`NotReady`], with the current reason, if the time has passed. The node keeps running.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use std::time::Duration;
+    ///
+    /// use holdfast_server::Node;
+    ///
+    /// # async fn example(node: &Node) -> Result<(), Box<dyn std::error::Error>> {
+    /// node.ready_within(Duration::from_secs(30)).await?;
+    /// node.client().put("shop/mode", "open").await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn ready_within(&self, timeout: Duration) -> Result<(), NotReady> {
         match tokio::time::timeout(timeout, self.ready()).await {
             Ok(()) => Ok(()),
@@ -419,8 +493,22 @@ impl Node {
         }
     }
 
-    /// Whether the cluster was founded with this start, or nothing was ever written to it. If the program expects data, its
-    /// disks may not be mounted. Waits for a majority only if this replica has no data.
+    /// Returns whether the cluster was founded with this start, or nothing was ever written to it.
+    ///
+    /// If your program expects data, a new cluster may mean that its disks are not mounted. Ask before the first write. The call
+    /// waits for a majority only if this replica has no data.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_server::Node;
+    ///
+    /// # async fn example(node: &Node, is_first_installation: bool) -> Result<(), Box<dyn std::error::Error>> {
+    /// if node.is_new_cluster().await && !is_first_installation {
+    ///     return Err("the store is empty; are the disks mounted?".into());
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub async fn is_new_cluster(&self) -> bool {
         let context = &self.context;
         if context

@@ -14,24 +14,24 @@ use holdfast_seal::Protector;
 
 use crate::setup::operator::{self, OperatorError};
 
-/// Options of `kvd init`.
+/// The options of [`init`], which creates a cluster as `kvd init` does.
 #[derive(Clone, Debug)]
 pub struct InitOptions {
-    /// The folder of its first node: new, empty, or left by an interrupted `kvd init`.
+    /// The folder of the cluster's first node: new, empty, or left by an interrupted `kvd init`.
     pub dir: PathBuf,
     /// The first node's name.
     pub name: NodeName,
     /// The cluster's display name.
     pub cluster_name: String,
-    /// Address to listen on, `HOST:PORT`.
+    /// The address at which the node listens, `HOST:PORT`.
     pub listen: String,
-    /// Address for clients and peers, if it differs from `listen`.
+    /// The address at which clients and peers reach the node, if it differs from `listen`.
     pub advertise: Option<String>,
-    /// Address of its HTTP port, if it has one.
+    /// The address of the node's HTTP port, if it has one.
     pub http: Option<String>,
-    /// Address of its etcd API, if it has one.
+    /// The address of the node's etcd API, if it has one.
     pub etcd: Option<String>,
-    /// Protection of its node key on disk.
+    /// How the node key is protected on disk.
     pub key_protector: Protector,
 }
 

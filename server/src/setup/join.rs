@@ -31,26 +31,26 @@ use rustls::ClientConfig;
 use rustls_pki_types::CertificateDer;
 use tonic::{Code, Request, Status};
 
-/// Options of `kvd join`.
+/// The options of [`join`], which adds a node to a cluster as `kvd join` does.
 #[derive(Clone, Debug)]
 pub struct JoinOptions {
-    /// Its folder: new, empty, or left by an interrupted `kvd join`.
+    /// The folder of the new node: new, empty, or left by an interrupted `kvd join`.
     pub dir: PathBuf,
-    /// Its name, unique in the cluster.
+    /// The name of the new node, unique in the cluster.
     pub name: NodeName,
-    /// Address to listen on, `HOST:PORT`.
+    /// The address at which the node listens, `HOST:PORT`.
     pub listen: String,
-    /// Address for clients and peers, if it differs from `listen`.
+    /// The address at which clients and peers reach the node, if it differs from `listen`.
     pub advertise: Option<String>,
-    /// Address of its HTTP port, if it has one.
+    /// The address of the node's HTTP port, if it has one.
     pub http: Option<String>,
-    /// Address of its etcd API, if it has one.
+    /// The address of the node's etcd API, if it has one.
     pub etcd: Option<String>,
-    /// Protection of its node key on disk.
+    /// How the node key is protected on disk.
     pub key_protector: holdfast_seal::Protector,
     /// The join token.
     pub token: JoinToken,
-    /// How long to retry; 60 s are enough.
+    /// How long the join is retried. 60 s are enough.
     pub patience: Duration,
 }
 
@@ -72,16 +72,16 @@ pub enum JoinError {
     WrongCluster {
         /// The address of the server.
         endpoint: String,
-        /// What did not match.
+        /// How the server differs from what the token expects.
         why: String,
     },
-    /// No node answered.
+    /// No node of the cluster answered.
     #[error(
         "no node of the cluster could be reached ({tried}); check the nodes and the network, then run the \
          same command again"
     )]
     Unreachable {
-        /// Each endpoint with its error.
+        /// Each endpoint that was tried, with its error.
         tried: String,
     },
     /// The cluster refused the request.
@@ -89,12 +89,12 @@ pub enum JoinError {
     Refused {
         /// The new node's name.
         name: NodeName,
-        /// The reason, for programs.
+        /// The reason of the refusal, as a word that programs can match.
         reason: String,
         /// The cluster's message.
         message: String,
     },
-    /// The response is invalid.
+    /// The cluster's response is invalid.
     #[error("the cluster's response is invalid: {0}; check that it runs the same version")]
     Answer(String),
 }

@@ -30,7 +30,7 @@ pub enum OperatorError {
     /// The certificate could not be issued.
     #[error(transparent)]
     Authority(#[from] AuthorityError),
-    /// The node has no CA key.
+    /// The node has no key of the cluster CA.
     #[error(
         "{path} has no key of the cluster CA; use the folder of a voter (`kvctl member list` shows who is one)"
     )]

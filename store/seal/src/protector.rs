@@ -8,11 +8,11 @@ use crate::secret::{SecretBytes, SymmetricKey};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Protector {
-    /// By the mode of its file only.
+    /// Only the mode of its file protects the key.
     File,
-    /// By a passphrase that an operator enters at each start.
+    /// A passphrase protects the key. An operator enters it at each start.
     Passphrase,
-    /// By a credential that systemd provides at each start.
+    /// A credential protects the key. systemd provides it at each start.
     SystemdCredential,
 }
 
@@ -29,7 +29,7 @@ pub struct PassphraseCost {
 }
 
 impl Protector {
-    /// Its name in settings and in `kvctl status`.
+    /// Returns the name of the protector in settings and in `kvctl status`.
     pub fn name(self) -> &'static str {
         match self {
             Self::File => "file",
@@ -38,7 +38,7 @@ impl Protector {
         }
     }
 
-    /// What opens it, for error messages.
+    /// Describes what opens a key with this protector, for error messages.
     pub fn opened_by(self) -> &'static str {
         match self {
             Self::File => "key in the file",
@@ -47,7 +47,7 @@ impl Protector {
         }
     }
 
-    /// The inverse of [`name`](Self::name).
+    /// Returns the protector that has this [`name`](Self::name).
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL
             .into_iter()
@@ -57,7 +57,7 @@ impl Protector {
     /// All protectors, the weakest first.
     pub const ALL: [Self; 3] = [Self::File, Self::SystemdCredential, Self::Passphrase];
 
-    /// What it protects against and what not, for operators.
+    /// Describes for operators what the protector protects against, and what not.
     pub fn protects(self) -> &'static str {
         match self {
             Self::File => {

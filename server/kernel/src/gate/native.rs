@@ -16,10 +16,10 @@ use crate::{
     status::Reason,
 };
 
-/// Metadata with which a client names its cluster.
+/// The name of the metadata with which a client names its cluster.
 pub const CLUSTER: &str = "holdfast-cluster";
 
-/// Metadata of every response: the member id of the leader according to this node.
+/// The name of the metadata in which every response gives the member id of the leader, as far as the node knows it.
 pub const LEADER: &str = "holdfast-leader";
 
 /// The API for clients and peers.

@@ -28,7 +28,7 @@ pub struct CertificateAuthority {
     cluster: String,
 }
 
-/// SHA-256 of a CA's SubjectPublicKeyInfo (pinned as in RFC 7469).
+/// The pin of a CA: the SHA-256 hash of its SubjectPublicKeyInfo, as in RFC 7469.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct CaPin([u8; 32]);
 
@@ -39,28 +39,28 @@ pub enum AuthorityError {
     /// The certificate cannot be read, or does not belong to a CA.
     #[error("not a CA certificate: {0}")]
     Certificate(String),
-    /// The key cannot be read.
+    /// The key of the CA cannot be read.
     #[error(transparent)]
     Key(#[from] KeyError),
-    /// Key and certificate do not match.
+    /// The key and the certificate of the CA do not match.
     #[error("the CA's key does not match its certificate; restore both from one backup")]
     Mismatch,
-    /// Not a valid client name.
+    /// This text is not a valid name for a client.
     #[error("{0:?} is not a valid client name; use 1 to 63 of a-z, A-Z, 0-9, '.', '_' and '-'")]
     Name(String),
-    /// Not an address.
+    /// This text is not an address of the form `HOST:PORT`.
     #[error("{0:?} is not an address; write HOST:PORT, like 10.0.0.7:7101 or db-1.example:7101")]
     Address(String),
-    /// Not a name for the certificate of a service.
+    /// This text is neither a DNS name nor an IP address, so the certificate of a service cannot contain it.
     #[error("{0:?} is neither a DNS name nor an IP address; write it without scheme and port")]
     HostName(String),
-    /// Signing failed.
+    /// The certificate could not be signed.
     #[error("the certificate could not be signed: {0}")]
     Signing(String),
 }
 
 impl CertificateAuthority {
-    /// A new CA for a cluster, valid from an hour before `now` for ten years.
+    /// Creates a CA for a cluster. The CA is valid from an hour before `now` for ten years.
     pub fn create(cluster_id: &str, now: SystemTime) -> Result<Self, AuthorityError> {
         Self::named(cluster_id, "authority", now)
     }
@@ -76,7 +76,7 @@ impl CertificateAuthority {
         Self::of_key(key, &cluster_id, "authority", now)
     }
 
-    /// The next CA of a cluster. It has its own name, by which TLS tells the two apart.
+    /// Creates the next CA of a cluster. The new CA has its own name, by which TLS tells the two apart.
     pub fn create_next(
         cluster_id: &str,
         generation: u64,
@@ -108,14 +108,14 @@ impl CertificateAuthority {
         })
     }
 
-    /// From PEM, as [`certificate_pem`](Self::certificate_pem) and [`NodeKey::to_pem`] write it.
+    /// Reads a CA from PEM, as [`certificate_pem`](Self::certificate_pem) and [`NodeKey::to_pem`] write it.
     pub fn load(certificate: &str, key: &str) -> Result<Self, AuthorityError> {
         let certificate = CertificateDer::from_pem_slice(certificate.as_bytes())
             .map_err(|error| AuthorityError::Certificate(error.to_string()))?;
         Self::new(certificate.into_owned(), NodeKey::from_pem(key)?)
     }
 
-    /// From DER, as `Join` sends it to a new node.
+    /// Reads a CA from DER, as the call `Join` sends it to a new node.
     pub fn from_der(certificate: &[u8], key: &[u8]) -> Result<Self, AuthorityError> {
         Self::new(
             CertificateDer::from(certificate.to_vec()),
@@ -146,17 +146,17 @@ impl CertificateAuthority {
         })
     }
 
-    /// The id of its cluster.
+    /// Returns the id of the CA's cluster.
     pub fn cluster_id(&self) -> &str {
         &self.cluster
     }
 
-    /// Its own certificate.
+    /// Returns the CA's own certificate.
     pub fn certificate(&self) -> &CertificateDer<'static> {
         &self.certificate
     }
 
-    /// Whether its certificate is valid.
+    /// Returns whether the CA's certificate is valid at the time `now`.
     pub fn is_valid_at(&self, now: SystemTime) -> bool {
         let seconds = now
             .duration_since(SystemTime::UNIX_EPOCH)
@@ -170,23 +170,23 @@ impl CertificateAuthority {
         })
     }
 
-    /// Its own certificate in PEM.
+    /// Returns the CA's own certificate in PEM.
     pub fn certificate_pem(&self) -> String {
         to_pem(&self.certificate)
     }
 
-    /// Its key. Whoever has it can issue certificates for any identity.
+    /// Returns the key of the CA. Whoever has that key can issue certificates for any identity.
     pub fn key(&self) -> &NodeKey {
         &self.key
     }
 
-    /// Its pin, for join tokens.
+    /// Returns the pin of the CA, for join tokens.
     pub fn pin(&self) -> CaPin {
         CaPin::of(self.key.public_key().der())
     }
 
-    /// A certificate for a node at `address` (`HOST:PORT`), valid until a year after `now`. It begins with the CA, so
-    /// clients also accept one that was signed while the clock was ahead.
+    /// Signs a certificate for a node at `address` (`HOST:PORT`), valid until a year after `now`. Its validity begins with
+    /// that of the CA, so clients also accept a certificate that was signed while the clock was ahead.
     pub fn sign_node(
         &self,
         name: &NodeName,
@@ -210,7 +210,7 @@ impl CertificateAuthority {
         self.sign(parameters, public_key)
     }
 
-    /// A certificate for a service or an operator, valid from an hour before `now` for a year.
+    /// Signs a certificate for a service or an operator, valid from an hour before `now` for a year.
     pub fn sign_client(
         &self,
         name: &str,
@@ -220,7 +220,7 @@ impl CertificateAuthority {
         self.sign_client_for(name, public_key, now, LIFETIME)
     }
 
-    /// As [`CertificateAuthority::sign_client`], with another validity from `now` on.
+    /// Signs a certificate for a service or an operator, with a validity of your choice from `now` on.
     pub fn sign_client_for(
         &self,
         name: &str,
@@ -293,17 +293,17 @@ impl CertificateAuthority {
 }
 
 impl CaPin {
-    /// The pin of a public key (SubjectPublicKeyInfo, DER).
+    /// Computes the pin of a public key (SubjectPublicKeyInfo, DER).
     pub fn of(public_key: &[u8]) -> Self {
         Self(Sha256::digest(public_key).into())
     }
 
-    /// From its 32 bytes.
+    /// Creates a pin from the 32 bytes of its hash.
     pub fn from_bytes(bytes: [u8; 32]) -> Self {
         Self(bytes)
     }
 
-    /// Its 32 bytes.
+    /// Returns the 32 bytes of the pin's hash.
     pub fn as_bytes(&self) -> &[u8; 32] {
         &self.0
     }
@@ -321,7 +321,7 @@ impl fmt::Debug for CaPin {
     }
 }
 
-/// A certificate as PEM text.
+/// Formats a certificate as PEM text.
 pub fn to_pem(certificate: &CertificateDer<'_>) -> String {
     use base64::{Engine, engine::general_purpose::STANDARD};
     let body = STANDARD.encode(certificate);
@@ -334,7 +334,7 @@ pub fn to_pem(certificate: &CertificateDer<'_>) -> String {
     pem
 }
 
-/// The host of `HOST:PORT` or `[V6]:PORT`.
+/// Returns the host of an address of the form `HOST:PORT` or `[V6]:PORT`.
 pub fn host_of(address: &str) -> Option<&str> {
     let (host, port) = address.rsplit_once(':')?;
     port.parse::<u16>().ok()?;
@@ -405,7 +405,7 @@ pub fn signing(error: rcgen::Error) -> AuthorityError {
 }
 
 const CA_LIFETIME: Duration = Duration::from_secs(10 * 365 * 24 * 60 * 60);
-/// Validity of a node's or a client's certificate. Nodes renew their own.
+/// How long the certificate of a node or a client is valid. Nodes renew their own certificates.
 pub const LIFETIME: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 /// How far a clock may be behind the clock of the node that signed.
 pub const CLOCK_TOLERANCE: Duration = Duration::from_secs(60 * 60);

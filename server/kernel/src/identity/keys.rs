@@ -8,7 +8,7 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer, alg_id};
 use x509_parser::prelude::{FromDer, X509Certificate, X509CertificationRequest};
 use zeroize::Zeroizing;
 
-/// A key pair. A secret, so it has neither `Debug` nor `Clone`.
+/// A key pair (ECDSA P-256). It is a secret, so it has neither `Debug` nor `Clone`.
 pub struct NodeKey {
     pub(super) pair: KeyPair,
 }
@@ -35,10 +35,10 @@ pub struct PublicKey {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum KeyError {
-    /// Not a private key, or of an unsupported type.
+    /// The data is not a private key, or the key has an unsupported type.
     #[error("not a usable private key (PKCS#8): {0}")]
     Unusable(String),
-    /// Not a PKCS#10 request, or its key has an unsupported type.
+    /// The data is not a PKCS#10 request, or its key has an unsupported type.
     #[error("not a usable certificate request (PKCS#10): {0}")]
     Request(String),
     /// The request is not signed with the key that it contains.
@@ -49,32 +49,32 @@ pub enum KeyError {
 }
 
 impl NodeKey {
-    /// A fresh random key pair.
+    /// Generates a random key pair.
     pub fn generate() -> Result<Self, KeyError> {
         let pair = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(unusable)?;
         Ok(Self { pair })
     }
 
-    /// From PKCS#8 in PEM, as [`to_pem`](Self::to_pem) writes it.
+    /// Reads a key pair from PKCS#8 in PEM, as [`to_pem`](Self::to_pem) writes it.
     pub fn from_pem(pem: &str) -> Result<Self, KeyError> {
         Ok(Self {
             pair: KeyPair::from_pem(pem).map_err(unusable)?,
         })
     }
 
-    /// From PKCS#8 in DER.
+    /// Reads a key pair from PKCS#8 in DER.
     pub fn from_der(der: &[u8]) -> Result<Self, KeyError> {
         Ok(Self {
             pair: KeyPair::try_from(der).map_err(unusable)?,
         })
     }
 
-    /// PKCS#8 in PEM. A secret: write it with mode 0600.
+    /// Returns the private key as PKCS#8 in PEM. The text is a secret, so write it with mode 0600.
     pub fn to_pem(&self) -> Zeroizing<String> {
         Zeroizing::new(self.pair.serialize_pem())
     }
 
-    /// PKCS#8 in DER. A secret.
+    /// Returns the private key as PKCS#8 in DER. The bytes are a secret.
     pub fn to_der(&self) -> Zeroizing<Vec<u8>> {
         Zeroizing::new(self.pair.serialize_der())
     }
@@ -90,7 +90,7 @@ impl NodeKey {
         PrivateKeyDer::Pkcs8(self.pair.serialize_der().into())
     }
 
-    /// The public key.
+    /// Returns the public key of the pair.
     pub fn public_key(&self) -> PublicKey {
         let der = rcgen::PublicKeyData::subject_public_key_info(&self.pair);
         let info = SubjectPublicKeyInfo::from_der(&der).expect("rcgen reads what it wrote");
@@ -100,7 +100,7 @@ impl NodeKey {
         }
     }
 
-    /// A request (PKCS#10, DER) that proves possession of this key and contains nothing else.
+    /// Creates a certificate request (PKCS#10, DER) that proves possession of this key and contains nothing else.
     pub fn certificate_request(&self) -> Result<Vec<u8>, KeyError> {
         let request = CertificateParams::default()
             .serialize_request(&self.pair)
@@ -123,8 +123,8 @@ pub fn is_signed_by(signer: &X509Certificate<'_>, message: &[u8], signature: &[u
 }
 
 impl PublicKey {
-    /// The public key of a request (PKCS#10, DER) that is signed with it. Names and extensions in the request are
-    /// ignored.
+    /// Reads the public key of a certificate request (PKCS#10, DER) that is signed with that key. Names and extensions in
+    /// the request are ignored.
     pub fn from_request(der: &[u8]) -> Result<Self, KeyError> {
         let (rest, request) = X509CertificationRequest::from_der(der)
             .map_err(|error| KeyError::Request(error.to_string()))?;
@@ -148,7 +148,7 @@ impl PublicKey {
         })
     }
 
-    /// SubjectPublicKeyInfo in DER, as the cluster stores it for a member.
+    /// Returns the key as SubjectPublicKeyInfo in DER, as the cluster stores it for a member.
     pub fn der(&self) -> &Bytes {
         &self.der
     }

@@ -32,16 +32,17 @@ pub use token::{JoinToken, TokenError};
 /// The holder of a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Identity {
-    /// A node. The replicated state says whether it is a member.
+    /// The identity of a node. The replicated state says whether the node is a member.
     Node {
         /// The cluster's id.
         cluster: String,
         /// The node's name.
         name: NodeName,
-        /// SubjectPublicKeyInfo in DER. Distinguishes a reinstalled node from the previous one of the same name.
+        /// The node's public key, as SubjectPublicKeyInfo in DER. The key distinguishes a reinstalled node from the
+        /// previous one of the same name.
         public_key: Bytes,
     },
-    /// A service or an operator.
+    /// The identity of a service or an operator.
     Client {
         /// The cluster's id.
         cluster: String,
@@ -54,10 +55,10 @@ pub enum Identity {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum IdentityError {
-    /// Not a certificate.
+    /// The data is not an X.509 certificate.
     #[error("not an X.509 certificate: {0}")]
     Unreadable(String),
-    /// A certificate, but not one that a Holdfast cluster issued.
+    /// The certificate is not one that a Holdfast cluster has issued.
     #[error(
         "the certificate has no identity (one URI holdfast://CLUSTER/node/NAME or \
          holdfast://CLUSTER/client/NAME); use one that this cluster issued"
@@ -112,7 +113,7 @@ impl Identity {
         }
     }
 
-    /// The cluster's id.
+    /// Returns the id of the cluster to which the identity belongs.
     pub fn cluster(&self) -> &str {
         match self {
             Self::Node { cluster, .. } | Self::Client { cluster, .. } => cluster,
@@ -120,7 +121,7 @@ impl Identity {
     }
 }
 
-/// `node/n1` or `client/admin`, as the history names the author of a change.
+/// Formats the identity as `node/n1` or `client/admin`, as the history names the author of a change.
 impl fmt::Display for Identity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -130,19 +131,19 @@ impl fmt::Display for Identity {
     }
 }
 
-/// The public key of a certificate (SubjectPublicKeyInfo, DER).
+/// Returns the public key of a certificate (SubjectPublicKeyInfo, DER).
 pub fn public_key_of(der: &[u8]) -> Result<Bytes, IdentityError> {
     let (_, certificate) = X509Certificate::from_der(der)
         .map_err(|error| IdentityError::Unreadable(error.to_string()))?;
     Ok(Bytes::copy_from_slice(certificate.public_key().raw))
 }
 
-/// A new cluster id: 128 random bits as 32 hexadecimal digits.
+/// Generates a cluster id: 128 random bits as 32 hexadecimal digits.
 pub fn new_cluster_id() -> String {
     hex::encode(rand::random::<[u8; 16]>())
 }
 
-/// Whether a name is valid for a client: 1 to 63 of `a-z`, `A-Z`, `0-9`, `.`, `_` and `-`.
+/// Returns whether a name is valid for a client: 1 to 63 of `a-z`, `A-Z`, `0-9`, `.`, `_` and `-`.
 pub fn is_client_name(name: &str) -> bool {
     (1..=63).contains(&name.len())
         && name

@@ -61,14 +61,14 @@ pub struct Peer(pub Option<Identity>, pub Option<SocketAddr>, pub Verified);
 /// What was verified about a client's certificate, apart from its identity.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Verified {
-    /// Why it is trusted.
+    /// Why the client's certificate is trusted.
     pub by: TrustSource,
     /// The key that the client holds, SubjectPublicKeyInfo in DER. Empty without a certificate.
     pub public_key: Bytes,
 }
 
 impl Verified {
-    /// For a client without a certificate.
+    /// Returns the value for a client without a certificate.
     pub fn none() -> Self {
         Self {
             by: TrustSource::None,
@@ -97,26 +97,26 @@ pub struct NodeTls {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TlsError {
-    /// A certificate that cannot be read.
+    /// A certificate cannot be read.
     #[error("{file} is not a certificate in PEM: {problem}")]
     Unreadable {
         /// The name of the unreadable file.
         file: &'static str,
-        /// What is wrong with it.
+        /// What is wrong with the file.
         problem: String,
     },
-    /// It has no identity.
+    /// The node's certificate has no identity.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// Certificate, key and CA do not match.
+    /// The node's certificate, its key and the CA do not match.
     #[error("certificate, key and CA do not match: {0}; restore all of them from one backup")]
     Mismatch(String),
-    /// The certificate of another node.
+    /// The certificate is that of another node.
     #[error("node.crt is for {found}, not for {expected}; restore the certificate of this node")]
     Stranger {
         /// The node that the certificate names.
         found: String,
-        /// Whom it should name.
+        /// The node that the certificate should name.
         expected: String,
     },
     /// The clock is behind the start of the certificate.
@@ -125,7 +125,7 @@ pub enum TlsError {
          set the clock (for instance with chrony) and start again"
     )]
     ClockBehind {
-        /// What the clock says.
+        /// The time of this machine's clock.
         now: String,
         /// When the certificate was issued.
         made: String,
@@ -136,7 +136,7 @@ pub enum TlsError {
          set the clock (for instance with chrony) and start again"
     )]
     ClockAhead {
-        /// What the clock says.
+        /// The time of this machine's clock.
         now: String,
         /// When the CA expires.
         end: String,
@@ -144,8 +144,8 @@ pub enum TlsError {
 }
 
 impl NodeTls {
-    /// From the certificates of the CA and the node (PEM) and the node's key. Checks them against `now`, because a wrong
-    /// clock would otherwise cause unclear handshake errors.
+    /// Loads a node's TLS from the certificates of the CA and the node (PEM), and from the node's key. Checks the
+    /// certificates against `now`, because a wrong clock would otherwise cause unclear handshake errors.
     pub fn load(
         authority: &str,
         certificate: &str,
@@ -190,22 +190,22 @@ impl NodeTls {
         }
     }
 
-    /// The identity of this node.
+    /// Returns the identity of this node.
     pub fn identity(&self) -> &Identity {
         &self.identity
     }
 
-    /// What it trusts.
+    /// Returns the CAs and members that this node trusts.
     pub fn trust(&self) -> &Arc<Trust> {
         &self.trust
     }
 
-    /// The CA certificate that it was loaded with.
+    /// Returns the certificate of the CA with which this value was loaded.
     pub fn authority(&self) -> &CertificateDer<'static> {
         &self.authority
     }
 
-    /// For the port that serves clients and peers.
+    /// Returns the TLS configuration for the port that serves clients and peers.
     pub fn server_config(&self) -> Arc<ServerConfig> {
         self.server_config_for(&[&rustls::version::TLS13], &[HTTP2])
     }
@@ -235,7 +235,7 @@ impl NodeTls {
         Arc::new(config)
     }
 
-    /// For a connection to the node of this name; any other node is rejected.
+    /// Returns the TLS configuration for a connection to the node of this name. The configuration rejects any other node.
     pub fn client_config(&self, name: &NodeName) -> Arc<ClientConfig> {
         let expected = NamedNode::new(self.trust.clone(), name.clone());
         let mut config = client_builder(Arc::new(Verifier::new(expected)))
@@ -245,7 +245,8 @@ impl NodeTls {
         Arc::new(config)
     }
 
-    /// Whether less than a third of the certificate's validity remains, or it was signed in the future.
+    /// Returns whether the node's certificate needs a renewal: less than a third of its validity remains, or it was signed
+    /// in the future.
     pub fn is_due(&self, now: SystemTime) -> bool {
         let own = self.own.in_use();
         let [certificate, authority] = &own.cert[..] else {
@@ -256,7 +257,7 @@ impl NodeTls {
         ends_soon || (begins_after(certificate, now) && !begins_after(authority, now))
     }
 
-    /// Whether the certificate names the host of this address (`HOST:PORT`).
+    /// Returns whether the node's certificate names the host of this address (`HOST:PORT`).
     pub fn names_address(&self, address: &str) -> bool {
         let own = self.own.in_use();
         let Some((host, certificate)) = host_of(address).zip(own.cert.first()) else {
@@ -265,17 +266,17 @@ impl NodeTls {
         names_host(certificate, host)
     }
 
-    /// Replaces the certificate by that of `other`.
+    /// Replaces the node's certificate by that of `other`.
     pub fn take_over(&self, other: &Self) {
         self.own.replace(other.own.in_use());
     }
 
-    /// Also presents the certificate of `other`, to clients that name its CA.
+    /// Makes the node also present the certificate of `other`, to clients that name the CA of that certificate.
     pub fn show_next(&self, other: &Self) {
         self.own.show_next(other.own.in_use(), &other.authority);
     }
 
-    /// Ends a rotation: presents only the certificate of `other`, and uses its CA.
+    /// Ends a rotation of the CA: the node presents only the certificate of `other`, and uses its CA.
     pub fn settle(&self, other: &Self) {
         self.own.settle(other.own.in_use());
         self.trust.settle(other.authority.clone());

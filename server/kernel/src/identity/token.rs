@@ -11,7 +11,7 @@ use zeroize::{Zeroize, Zeroizing};
 
 use super::CaPin;
 
-/// A join token. `Debug` does not show the secret.
+/// A token with which a new node finds a cluster, trusts it, and joins it once. `Debug` does not show the token's secret.
 #[derive(Clone, PartialEq, Eq)]
 pub struct JoinToken {
     cluster_id: String,
@@ -24,16 +24,16 @@ pub struct JoinToken {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TokenError {
-    /// It has another prefix.
+    /// The text does not begin with the prefix of a join token.
     #[error("not a join token: it does not begin with hf1-; create one with `kvctl member token`")]
     Foreign,
-    /// Truncated or changed.
+    /// The token is truncated or was changed.
     #[error("the join token is damaged or truncated; copy all of it, in one line")]
     Damaged,
 }
 
 impl JoinToken {
-    /// A new token for a cluster. `endpoints` are the addresses of its nodes (`HOST:PORT`, at least one).
+    /// Generates a token for a cluster. `endpoints` are the addresses of the cluster's nodes (`HOST:PORT`, at least one).
     pub fn generate(cluster_id: &str, ca_pin: CaPin, endpoints: Vec<String>) -> Self {
         Self {
             cluster_id: cluster_id.to_owned(),
@@ -59,27 +59,27 @@ impl JoinToken {
         }
     }
 
-    /// The id of the cluster.
+    /// Returns the id of the token's cluster.
     pub fn cluster_id(&self) -> &str {
         &self.cluster_id
     }
 
-    /// The expected hash of the CA's public key.
+    /// Returns the hash that the public key of the cluster CA must have.
     pub fn ca_pin(&self) -> &CaPin {
         &self.ca_pin
     }
 
-    /// Addresses of nodes when the token was created, `HOST:PORT`.
+    /// Returns the addresses, `HOST:PORT`, that the nodes had when the token was created.
     pub fn endpoints(&self) -> &[String] {
         &self.endpoints
     }
 
-    /// BLAKE3-256 of the secret. The cluster stores only this.
+    /// Returns the BLAKE3-256 hash of the token's secret. The cluster stores only this hash.
     pub fn digest(&self) -> [u8; 32] {
         *blake3::hash(&self.secret).as_bytes()
     }
 
-    /// The token as text. Show it only to the operator who created it.
+    /// Returns the token as text. Show the text only to the operator who created the token.
     pub fn reveal(&self) -> Zeroizing<String> {
         let text = TokenText {
             cluster: self.cluster_id.clone(),

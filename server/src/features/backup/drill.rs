@@ -10,15 +10,15 @@ use super::{BackupError, BackupReader, Lock, Trust};
 /// The result of a test restore.
 #[derive(Debug)]
 pub struct Drilled {
-    /// Keys in the restored store.
+    /// The number of keys in the restored store.
     pub keys: u64,
-    /// Older values in it.
+    /// The number of older values in the restored store.
     pub past_rows: u64,
-    /// The hash of its state, which matches the backup's header.
+    /// The hash of the restored state, which matches the backup's header.
     pub state_hash: [u8; 32],
 }
 
-/// Verifies the signature, reads every row, and compares the hash of the state with the header.
+/// Verifies the signature of a backup, reads every row, and compares the hash of the state with the backup's header.
 pub fn verify(
     mut backup: BackupReader,
     trust: &Trust,

@@ -38,9 +38,9 @@ const END_BYTES: u64 = 12;
 /// How to decrypt a backup.
 #[derive(Debug)]
 pub enum Lock<'a> {
-    /// Without a key. Only unencrypted backups can be read.
+    /// Uses no key, so only unencrypted backups can be read.
     None,
-    /// With a key.
+    /// Decrypts the backup with this key.
     Key(Unlock<'a>),
 }
 
@@ -111,7 +111,7 @@ pub struct BackupReader {
 }
 
 impl BackupReader {
-    /// Opens a file and reads its header.
+    /// Opens the file of a backup, and reads its header.
     pub fn open(path: &Path) -> Result<Self, BackupError> {
         let failed = |error| BackupError::io(path, "read", error);
         let mut file = guarded_fs::open(path).map_err(failed)?;
@@ -200,27 +200,27 @@ impl BackupReader {
         })
     }
 
-    /// The header.
+    /// Returns the header of the backup.
     pub fn header(&self) -> &BackupHeader {
         &self.header
     }
 
-    /// Returns whether the body is encrypted.
+    /// Returns whether the body of the backup is encrypted.
     pub fn is_sealed(&self) -> bool {
         self.header.body() == BackupBody::Sealed
     }
 
-    /// The path of the file.
+    /// Returns the path of the backup's file.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// The length of the file in bytes.
+    /// Returns the length of the backup's file in bytes.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Reads every byte and verifies the signature.
+    /// Reads every byte of the backup, and verifies its signature.
     pub fn check(&mut self, trust: &Trust) -> Result<(), BackupError> {
         match trust {
             // Its checksum was verified when it was opened.

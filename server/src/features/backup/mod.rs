@@ -93,100 +93,100 @@ impl Feature for Backup {
     }
 }
 
-/// A backup could not be made or read. Nothing was changed.
+/// Why a backup could not be made or read. Nothing was changed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum BackupError {
     /// A file operation failed.
     #[error("the backup {path} could not be {action}: {source}")]
     Io {
-        /// The file.
+        /// The file on which the operation failed.
         path: PathBuf,
-        /// The operation.
+        /// The operation that failed.
         action: &'static str,
-        /// The cause.
+        /// The error of the operating system.
         source: std::io::Error,
     },
     /// The file is not a backup.
     #[error("{path} is not a Holdfast backup: it starts differently")]
     NotABackup {
-        /// The file.
+        /// The path of the file.
         path: PathBuf,
     },
-    /// Written by a newer program.
+    /// The backup was written by a newer program.
     #[error(
         "the format of the backup {path} is {found}, and this program supports formats up to {supported}; use the version that wrote it or a later one"
     )]
     Newer {
-        /// The file.
+        /// The path of the backup.
         path: PathBuf,
-        /// Its format.
+        /// The format version of the backup.
         found: u32,
-        /// The newest known here.
+        /// The newest format version that this program reads.
         supported: u32,
     },
     /// The end of the file is missing.
     #[error("the backup {path} is truncated; use another one")]
     CutOff {
-        /// The file.
+        /// The path of the backup.
         path: PathBuf,
     },
-    /// The content is inconsistent.
+    /// The content of the backup is inconsistent.
     #[error("the backup {path} is damaged ({why}); it was not used, use another one")]
     Damaged {
-        /// The file.
+        /// The path of the backup.
         path: PathBuf,
-        /// The inconsistency.
+        /// A description of the inconsistency.
         why: String,
     },
-    /// The signature is invalid: another signer, or the file was changed.
+    /// The signature of the backup is invalid: the signer is not trusted, or the file was changed.
     #[error("the signature of the backup {path} is invalid: {why}; it was not used")]
     Signature {
-        /// The file.
+        /// The path of the backup.
         path: PathBuf,
-        /// Why it is invalid.
+        /// Why the signature is invalid.
         why: String,
     },
-    /// It is encrypted, and no key was given.
+    /// The backup is encrypted, and no key was given.
     #[error(
         "the backup {path} is encrypted; provide the recovery shares, or the key of a node that was a member; a program \
          uses `Embedded::recovery_secret`"
     )]
     Sealed {
-        /// The file.
+        /// The path of the backup.
         path: PathBuf,
     },
-    /// It is encrypted for other keys.
+    /// The backup is not encrypted for the key that was given.
     #[error(
         "the backup {path} was not encrypted for this key; use the recovery shares, or the key of a member, that were valid when it was made; \
          a program passes the secret of that time to `Embedded::recovery_secret`"
     )]
     OtherKey {
-        /// The file.
+        /// The path of the backup.
         path: PathBuf,
     },
     /// There is no backup with this name.
     #[error("there is no backup {name}; `kvctl backup list` shows the existing ones")]
     Missing {
-        /// The requested name.
+        /// The name of the backup that was requested.
         name: String,
     },
-    /// The snapshot in it is invalid.
+    /// The snapshot in the backup is invalid.
     #[error(transparent)]
     Archive(#[from] SnapshotError),
     /// The node's folder could not be used.
     #[error(transparent)]
     Dir(#[from] holdfast_kernel::dir::DirError),
-    /// The replica has stopped.
+    /// No backup can be made, because the replica has stopped.
     #[error("cannot make a backup: {0}")]
     Replica(#[from] holdfast_raft::SnapshotError),
-    /// The background thread failed.
+    /// The thread that worked on the backup failed.
     #[error("the backup was interrupted: {0}")]
     Thread(String),
-    /// It contains no cluster.
+    /// The backup contains no cluster.
     #[error("the backup {path} does not contain a cluster; use another one")]
     NoCluster {
-        /// The file.
+        /// The path of the backup.
         path: PathBuf,
     },
 }

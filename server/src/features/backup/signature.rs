@@ -8,12 +8,12 @@ use holdfast_proto::log::v1::{BackupHeader, BackupSignature};
 use rustls_pki_types::CertificateDer;
 use x509_parser::prelude::{ASN1Time, FromDer, X509Certificate};
 
-/// Which signatures are accepted.
+/// Which signatures of backups are accepted.
 #[derive(Clone, Debug)]
 pub enum Trust {
-    /// Signatures of nodes with a certificate of this CA.
+    /// Accepts the signatures of nodes with a certificate of this CA.
     Authority(CertificateDer<'static>),
-    /// Signatures of nodes with a certificate of the CA in the file. This proves that the file is
+    /// Accepts the signatures of nodes with a certificate of the CA that the backup contains. This proves that the file is
     /// unchanged, but not who made it.
     AsItSays,
 }

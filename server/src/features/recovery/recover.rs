@@ -49,7 +49,8 @@ use self::{
 };
 use crate::features::backup::Content;
 
-/// A survivor that was examined. Its `Display` is the report for the operator.
+/// A recovery that is prepared, but not applied yet. Its `Display` is the report for the operator: what the surviving node
+/// has, and what may be missing.
 pub struct Recovery(Plan);
 
 enum Plan {
@@ -72,15 +73,15 @@ struct Takeover {
     lock_delay: Option<Duration>,
 }
 
-/// A completed recovery.
+/// The result of a completed recovery.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Recovered {
-    /// Revisions continue after this one.
+    /// The revision after which the recovered cluster continues.
     pub revision: u64,
-    /// Leases and locks are granted from then on.
+    /// The time from which the cluster grants leases and locks again.
     pub leases_from: SystemTime,
-    /// The folder with the data from before.
+    /// The folder that keeps the node's data from before the recovery.
     pub old_data: PathBuf,
 }
 
@@ -93,7 +94,11 @@ struct Examined {
 }
 
 impl Recovery {
-    /// Reads the node's whole log and asks the other members. Refuses if the cluster can do better without a recovery.
+    /// Prepares the recovery of a cluster from the folder of a stopped node. For an embedded replica, use
+    /// [`Embedded::recover`](crate::Embedded::recover), which also lists the errors.
+    ///
+    /// The call reads the node's whole log, and asks the other members. It refuses if the cluster can do better without a
+    /// recovery.
     pub async fn examine(dir: NodeDir) -> Result<Self, RecoverError> {
         Self::examine_with(dir, BTreeMap::new()).await
     }
@@ -140,7 +145,8 @@ impl Recovery {
         })))
     }
 
-    /// False if the node is the only voter already, as after a recovery, or if the call is a repetition.
+    /// Returns whether the cluster needs this recovery. It does not if the node is the only voter already, as after a
+    /// recovery, or if the previous start has called for a recovery too.
     pub fn is_needed(&self) -> bool {
         match &self.0 {
             Plan::Takeover(it) => !it.survivor.is_quorum_with(&[], &it.generations),
@@ -149,8 +155,8 @@ impl Recovery {
         }
     }
 
-    /// How long no lease or lock is granted, because a client may still hold one that this node does not know. Default:
-    /// the longest time to live of the known locks, and at least 30 s.
+    /// Sets how long the recovered cluster grants no lease or lock, because a client may still hold one that this node does not
+    /// know. The default is the longest time to live of the known locks, and at least 30 s.
     #[must_use]
     pub fn lock_delay(mut self, delay: Duration) -> Self {
         if let Plan::Takeover(takeover) = &mut self.0 {
@@ -159,8 +165,17 @@ impl Recovery {
         self
     }
 
-    /// Makes the node the only voter of a new generation. The other nodes stop for good when they learn of it.
-    /// A copy becomes a cluster of its own instead, and stops nobody.
+    /// Applies the recovery, which makes the node the only voter of a new generation of its cluster.
+    ///
+    /// The other nodes stop for good when they learn of the new generation. A copy of a folder becomes a cluster of its own
+    /// instead, and stops no node. [`Embedded::recover`](crate::Embedded::recover) has an example.
+    ///
+    /// # Errors
+    ///
+    /// * [`RecoverError::QuorumAnswers`], [`RecoverError::NewerLog`] or [`RecoverError::AlreadyRecovered`] if other nodes have
+    ///   started since the examination.
+    /// * [`RecoverError::Snapshot`] or [`RecoverError::Dir`] if the new data cannot be written. Repeat the recovery then.
+    /// * [`RecoverError::Copy`] if a copy cannot get its new id and CA.
     pub async fn apply(self) -> Result<Recovered, RecoverError> {
         self.carry_out().await
     }
@@ -247,7 +262,8 @@ impl Takeover {
     }
 }
 
-/// Writes a backup of everything that a stopped node has into `file`, which is at `path`. Returns its revision.
+/// Writes a backup of everything that a stopped node has into `file`, which is at `path`. Returns the revision of the
+/// backup.
 pub async fn save(dir: NodeDir, path: &Path, file: File) -> Result<u64, RecoverError> {
     let survivor = Examined::read(dir).await?;
     let (job, path) = (survivor.log.snapshot().await, path.to_owned());

@@ -37,33 +37,33 @@ use crate::{
     setup::operator::{self, OperatorError},
 };
 
-/// Options of `kvd restore`.
+/// The options of [`restore`], which creates a cluster from a backup as `kvd restore` does.
 pub struct RestoreOptions {
-    /// The backup.
+    /// The path of the backup.
     pub from: PathBuf,
     /// The folder of the new cluster's first node: new, empty, or left by an interrupted `kvd restore`.
     pub dir: PathBuf,
     /// The node's name.
     pub name: NodeName,
-    /// Address to listen on, `HOST:PORT`.
+    /// The address at which the node listens, `HOST:PORT`.
     pub listen: String,
-    /// Address for clients and peers, if it differs from `listen`.
+    /// The address at which clients and peers reach the node, if it differs from `listen`.
     pub advertise: Option<String>,
-    /// Address of its HTTP port, if it has one.
+    /// The address of the node's HTTP port, if it has one.
     pub http: Option<String>,
-    /// Address of its etcd API, if it has one.
+    /// The address of the node's etcd API, if it has one.
     pub etcd: Option<String>,
-    /// Whose backups are accepted.
+    /// Which signatures of the backup are accepted.
     pub trust: Trust,
     /// The key that opens the backup and the secrets in it.
     pub holder: Option<Holder>,
-    /// Protection of the new node key on disk.
+    /// How the new node key is protected on disk.
     pub key_protector: Protector,
-    /// The passphrase or credential for that protection.
+    /// The passphrase or credential that protects the new node key.
     pub unlock: KeyUnlock,
 }
 
-/// What was restored.
+/// The result of a completed restore.
 pub struct Restored {
     /// The folder of the node.
     pub dir: NodeDir,
@@ -73,11 +73,11 @@ pub struct Restored {
     pub old_revision: u64,
     /// The first revision of the new cluster.
     pub revision: u64,
-    /// Number of keys.
+    /// The number of restored keys.
     pub keys: u64,
-    /// Number of readable versions of secrets.
+    /// The number of restored versions of secrets that are readable.
     pub secrets: u64,
-    /// Number of older values.
+    /// The number of restored older values.
     pub past_rows: u64,
 }
 
@@ -88,7 +88,7 @@ pub enum RestoreError {
     /// The backup cannot be used.
     #[error(transparent)]
     Backup(#[from] BackupError),
-    /// The secrets in it cannot be opened.
+    /// The secrets in the backup cannot be opened.
     #[error(transparent)]
     Keyring(#[from] KeyringError),
     /// The node key could not be stored.
@@ -100,14 +100,14 @@ pub enum RestoreError {
     /// A certificate could not be issued.
     #[error(transparent)]
     Authority(#[from] AuthorityError),
-    /// The identity cannot be kept without the key of the CA.
+    /// The cluster's identity cannot be kept, because the backup does not give the key of its CA.
     #[error(
         "the backup does not give the key of the cluster CA, so the identity cannot be kept; nothing was restored; use \
          the recovery shares with a backup of a voter or standby from version 0.2 on, or --node-dir with the folder of \
          one; otherwise leave out --keep-identity"
     )]
     NoAuthority,
-    /// The cluster with this identity still runs, or its next generation could not be written.
+    /// The cluster whose identity should be kept still runs, or its next generation could not be written.
     #[error(transparent)]
     Recover(#[from] RecoverError),
     /// The operator's context could not be written.

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 pub struct PeerAddresses(Mutex<HashMap<String, Vec<Arc<str>>>>);
 
 impl PeerAddresses {
-    /// Adds an address. Returns whether it was new.
+    /// Adds an address of the peer with this name. Returns whether the address was new.
     pub fn add(&self, name: &str, address: &str) -> bool {
         let mut all = self.0.lock();
         let known = all.entry(name.to_owned()).or_default();
@@ -22,7 +22,7 @@ impl PeerAddresses {
         true
     }
 
-    /// The newest address of each peer.
+    /// Returns the name and the newest address of each peer.
     pub fn newest(&self) -> Vec<(String, Arc<str>)> {
         let all = self.0.lock();
         all.iter()

@@ -33,7 +33,7 @@ struct Cached {
 }
 
 impl PeerDialer {
-    /// A dialer with the identity and the trust of `tls`.
+    /// Creates a dialer with the identity and the trust of `tls`.
     pub fn new(tls: NodeTls) -> Self {
         Self {
             tls,
@@ -49,7 +49,7 @@ impl PeerDialer {
         Self { generation, ..self }
     }
 
-    /// Where peers are looked for besides their addresses in the member list.
+    /// Returns the addresses at which the dialer looks for peers, besides those in the member list.
     pub fn addresses(&self) -> &Arc<PeerAddresses> {
         &self.addresses
     }

@@ -100,8 +100,8 @@ fn retired() -> io::Error {
     )
 }
 
-/// The connections of a listener, for `tonic::transport::Server::serve_with_incoming`. Accepting ends
-/// when the stream is dropped.
+/// Accepts the TLS connections of a listener, for `tonic::transport::Server::serve_with_incoming`. Accepting ends when the
+/// stream is dropped.
 pub fn incoming(
     listener: TcpListener,
     tls: &NodeTls,

@@ -35,11 +35,11 @@ use crate::identity::{CaPin, Identity};
 pub enum TrustSource {
     /// No certificate was shown, or the other end is this process.
     None,
-    /// It has the key of a member in the replicated state.
+    /// The certificate has the key of a member in the replicated state.
     Member,
-    /// A trusted CA signed it.
+    /// The trusted CA with this pin has signed the certificate.
     Authority(CaPin),
-    /// A retired CA signed it: it gives no access.
+    /// The retired CA with this pin has signed the certificate, which therefore gives no access.
     Retired(CaPin),
 }
 
@@ -56,7 +56,7 @@ pub enum CertificateStatus {
     Retired,
 }
 
-/// The trusted CAs and members. Shared by all listeners and dialers of a node.
+/// The CAs and members that a node trusts. All listeners and dialers of the node share this value.
 pub struct Trust {
     cluster: String,
     /// The CA certificate in the node's folder.

@@ -41,7 +41,7 @@ pub trait Check: fmt::Debug + Send + Sync {
 pub struct Verifier<C>(C);
 
 impl<C: Check> Verifier<C> {
-    /// A verifier that uses this check.
+    /// Creates a verifier that uses this check.
     pub fn new(check: C) -> Self {
         Self(check)
     }
@@ -55,7 +55,7 @@ pub struct NamedNode {
 }
 
 impl NamedNode {
-    /// The node of this name in the cluster of `trust`.
+    /// Creates a check that accepts the node of this name in the cluster of `trust`.
     pub fn new(trust: Arc<Trust>, name: NodeName) -> Self {
         Self {
             trust,
@@ -94,7 +94,7 @@ pub struct PinnedAuthority {
 }
 
 impl PinnedAuthority {
-    /// For a cluster with this id and this pin of its CA.
+    /// Creates a check that accepts the cluster with this id and this pin of its CA.
     pub fn new(pin: CaPin, cluster: &str) -> Self {
         Self {
             pin,
@@ -111,7 +111,7 @@ impl PinnedAuthority {
 }
 
 impl Verifier<PinnedAuthority> {
-    /// The certificate of the CA, once a server has matched the pin.
+    /// Returns the certificate of the CA, once a server has matched the pin.
     pub fn authority(&self) -> Option<CertificateDer<'static>> {
         self.0.found.lock().clone()
     }

@@ -24,13 +24,13 @@ pub enum RecoverError {
          another survivor, or use `kvd restore --keep-identity` or `Embedded::restore`"
     )]
     NotMember,
-    /// The secrets would be lost.
+    /// The node cannot open the keyring, so a recovery would lose the secrets.
     #[error(
         "this node cannot open the keyring, so the secrets would be lost; nothing was changed; put keyring/node.key \
          back, or write a backup with `kvd recover --save FILE`, and give it to `kvd restore --keep-identity` with the recovery shares"
     )]
     KeyringClosed,
-    /// Enough voters are left.
+    /// A majority of the voters is left, so the cluster needs no recovery.
     #[error(
         "the cluster still has a quorum with {answering}, and needs no recovery; nothing was changed; start its \
          nodes, and remove lost ones with `kvctl member remove`; a program uses `Embedded::replace` for that; if they have only just failed, repeat this"
@@ -39,18 +39,18 @@ pub enum RecoverError {
         /// The names of the members that answer.
         answering: String,
     },
-    /// Another survivor would lose less.
+    /// Another surviving node has newer data, so its recovery would lose less.
     #[error(
         "{node} answers and has newer data, up to revision {revision}; nothing was changed; stop {node}, and run `kvd \
          recover` or `Embedded::recover` there"
     )]
     NewerLog {
-        /// Its name.
+        /// The name of the node with the newer data.
         node: String,
-        /// Its revision.
+        /// The newest revision that the other node has.
         revision: u64,
     },
-    /// A later generation runs.
+    /// The cluster was already recovered on another node, and runs.
     #[error(
         "the cluster was recovered on {node} at {at}, and answers; nothing was changed; empty this folder, and join \
          that cluster with a new token or with `Embedded::cluster`"
@@ -58,7 +58,7 @@ pub enum RecoverError {
     AlreadyRecovered {
         /// The node on which the cluster was recovered.
         node: String,
-        /// When, for people.
+        /// The time of that recovery, as text for people.
         at: String,
     },
     /// The log or the snapshot cannot be read.
@@ -85,7 +85,7 @@ pub enum RecoverError {
     /// The node key cannot be opened.
     #[error(transparent)]
     NodeKey(#[from] NodeKeyFileError),
-    /// The generation could not be signed.
+    /// The new generation could not be signed.
     #[error(transparent)]
     Key(#[from] KeyError),
 }

@@ -16,11 +16,11 @@ use holdfast_seal::{
 pub enum Holder {
     /// The recovery key, combined from shares.
     Recovery(RecoveryKey),
-    /// A former member: its id and its node key.
+    /// The id and the node key of a former member.
     Member(NodeId, NodeKey),
 }
 
-/// Why the keyring cannot be opened. Nothing was restored.
+/// Why the keyring in a backup cannot be opened. Nothing was restored.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum KeyringError {
@@ -29,13 +29,13 @@ pub enum KeyringError {
         "the backup contains secrets; give the recovery shares (--shares-file) or the folder of a former member (--node-dir)"
     )]
     NoKey,
-    /// It is not wrapped for this node.
+    /// The keyring is not encrypted for the node with this id.
     #[error("the keyring in the backup is not encrypted for node {0}; use the recovery shares")]
     NotAHolder(NodeId),
-    /// Decryption failed.
+    /// The decryption of the keyring failed.
     #[error("the keyring in the backup cannot be opened: {0}")]
     Closed(String),
-    /// The state rejected the new epoch.
+    /// The restored state rejected a new epoch of the keyring.
     #[error("no new epoch can begin in the restored keyring: {0}")]
     Refused(String),
 }

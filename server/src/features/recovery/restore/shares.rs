@@ -11,45 +11,46 @@ use holdfast_seal::{RecoveryError, RecoveryKey, SecretBytes, ShareTextError, sha
 
 use super::Holder;
 
-/// Why no key could be read.
+/// Why the key that opens a backup could not be read.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum HolderError {
-    /// The shares cannot be read.
+    /// The recovery shares cannot be read.
     #[error("the recovery shares cannot be read from {from}: {source}")]
     Read {
-        /// The file, or the terminal.
+        /// The source of the shares: a file, or the terminal.
         from: String,
-        /// What the system said.
+        /// The error of the operating system.
         source: std::io::Error,
     },
-    /// A line is not a share.
+    /// A line is not a recovery share.
     #[error("share {number} is invalid: {source}")]
     Text {
-        /// Its number, from 1.
+        /// The number of the invalid share. The first has the number 1.
         number: usize,
-        /// What is wrong.
+        /// Why the share is invalid.
         source: ShareTextError,
     },
-    /// They do not yield the recovery key.
+    /// The shares do not yield the recovery key.
     #[error("the recovery shares do not open the backup; nothing was restored")]
     Shares(#[from] RecoveryError),
     /// There is no key in the node's folder.
     #[error("there is no node key in {path}; use the recovery shares")]
     NoKey {
-        /// The folder.
+        /// The folder of the node.
         path: PathBuf,
     },
-    /// The node's folder.
+    /// The node's folder cannot be used.
     #[error(transparent)]
     Dir(#[from] DirError),
-    /// The node's key.
+    /// The node key cannot be opened.
     #[error(transparent)]
     NodeKey(#[from] NodeKeyFileError),
 }
 
 impl Holder {
-    /// From shares in a file, one per line, or from a recovery secret; `-` is standard input.
+    /// Reads the key from a file with one recovery share per line, or with a recovery secret. The path `-` is standard
+    /// input.
     pub fn of_shares_file(path: &Path) -> Result<Self, HolderError> {
         Self::of_good_shares(path, |warning| tracing::warn!("{warning}"))
     }
@@ -85,7 +86,8 @@ impl Holder {
             .map_err(|error| typo.unwrap_or(error.into()))
     }
 
-    /// Of shares that are typed, without showing them. It asks until enough are good, or the line is empty.
+    /// Reads the key from recovery shares that the operator types, without showing them. Asks until enough shares are good,
+    /// or a line is empty.
     #[cfg(feature = "programs")]
     pub fn of_typed_shares() -> Result<Self, HolderError> {
         let mut number = 0;
@@ -102,7 +104,7 @@ impl Holder {
         Ok(Self::Recovery(key?))
     }
 
-    /// From the folder of a former member. The folder is locked meanwhile, so the node cannot run.
+    /// Reads the key from the folder of a former member. The folder is locked meanwhile, so that node cannot run.
     pub fn of_folder(path: &Path) -> Result<Self, HolderError> {
         let dir = NodeDir::open_without_data(path)?;
         let unlock = node_key::unlock(&dir, None)?;
