@@ -8,13 +8,13 @@ use super::{FileFormat, Format};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Dialect {
-    /// `php.ini`, and `parse_ini_file` in its default mode.
+    /// INI as in `php.ini`, and as `parse_ini_file` reads it in its default mode.
     Php,
-    /// The option files of MySQL and MariaDB.
+    /// INI as in the option files of MySQL and MariaDB.
     Mysql,
-    /// `smb.conf`.
+    /// INI as in Samba's `smb.conf`.
     Samba,
-    /// Python's `configparser`.
+    /// INI as Python's `configparser` reads it.
     Python,
     /// YAML as PyYAML and SnakeYAML read it.
     Yaml11,
@@ -28,7 +28,7 @@ impl Dialect {
     /// The versions of YAML.
     pub const YAML: &[Self] = &[Self::Yaml11, Self::Yaml12];
 
-    /// The name on the command line and in settings.
+    /// Returns the name of the dialect on the command line and in settings.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Php => "php",
@@ -40,7 +40,7 @@ impl Dialect {
         }
     }
 
-    /// The format of which it is a dialect.
+    /// Returns the file format to which the dialect belongs.
     pub fn format(self) -> FileFormat {
         match self {
             Self::Yaml11 | Self::Yaml12 => Format::Yaml.into(),

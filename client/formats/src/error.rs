@@ -9,9 +9,9 @@ use super::{FileFormat, Format};
 /// Why a file was not read. No part of it is used.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FormatError {
-    /// The line, starting with 1, if known.
+    /// The line of the problem, starting with 1, if it is known.
     pub line: Option<usize>,
-    /// The problem.
+    /// What is wrong with the file.
     pub problem: Problem,
 }
 
@@ -24,7 +24,7 @@ pub enum Problem {
     Syntax {
         /// The expected format.
         format: Format,
-        /// What is wrong.
+        /// What is wrong with the syntax or the value.
         detail: String,
     },
     /// A line of a format without types of its own is invalid.
@@ -32,10 +32,10 @@ pub enum Problem {
     Line {
         /// The expected format.
         format: FileFormat,
-        /// What is wrong.
+        /// What is wrong with the line.
         detail: String,
     },
-    /// The encoding is wrong.
+    /// The file does not have the expected encoding.
     #[error("the bytes are not {expected}; save the file as UTF-8, or name its encoding")]
     Encoding {
         /// The expected encoding.
@@ -46,9 +46,9 @@ pub enum Problem {
     NoType {
         /// The key, relative to the top of the file.
         name: String,
-        /// What was found.
+        /// The kind of value that was found.
         found: String,
-        /// What to do.
+        /// What to write instead.
         advice: &'static str,
     },
     /// A name occurs twice.
@@ -62,7 +62,7 @@ pub enum Problem {
     Key {
         /// The key, relative to the top of the file.
         name: String,
-        /// The reason.
+        /// Why the key is not valid.
         source: KeyError,
     },
     /// A value exceeds the size limit.
@@ -73,15 +73,15 @@ pub enum Problem {
     TooLarge {
         /// The key, relative to the top of the file.
         name: String,
-        /// Its size.
+        /// The size of the value, in bytes.
         bytes: usize,
     },
     /// The file exceeds one of its [limits](crate::limits).
     #[error("the file has more than {limit} {what}; split it")]
     Limit {
-        /// The limit.
+        /// The limit that the file exceeds.
         limit: usize,
-        /// What was counted.
+        /// What the limit counts.
         what: &'static str,
     },
 }
@@ -130,7 +130,7 @@ impl InvalidFile {
         Self { problems }
     }
 
-    /// The problems, ordered by line. Reading stops after [`crate::limits::PROBLEMS`].
+    /// Returns the problems of the file, ordered by line. Reading stops after [`crate::limits::PROBLEMS`].
     pub fn problems(&self) -> &[FormatError] {
         &self.problems
     }
@@ -184,36 +184,36 @@ pub enum RenderError {
     /// The format cannot represent a value so that it reads back unchanged.
     #[error("{key}: {format} cannot represent {what}; choose another format")]
     Unsayable {
-        /// The key.
+        /// The key of the value.
         key: String,
-        /// The format.
+        /// The format that was to be written.
         format: Format,
-        /// What it cannot represent.
+        /// What the format cannot represent.
         what: String,
     },
-    /// Like [`RenderError::Unsayable`], for a format without types of its own.
+    /// A format without types of its own cannot represent a value so that it reads back unchanged.
     #[error("{key}: {format} cannot represent this value or name; choose another format")]
     Inexpressible {
-        /// The key.
+        /// The key of the value.
         key: String,
-        /// The format.
+        /// The format that was to be written.
         format: FileFormat,
     },
     /// The program for which the file is written could not read this key.
     #[error("{key}: {why}")]
     Unreadable {
-        /// The key.
+        /// The key that the program could not read.
         key: String,
-        /// The reason, and what to do.
+        /// Why the program could not read the key, and what to do.
         why: String,
     },
-    /// Not returned: every format is written.
+    /// This error is never returned, because every format can be written.
     #[error("{0} files are only read; choose another format")]
     ReadOnly(FileFormat),
-    /// Secrets are never written to files.
+    /// A parameter is a secret, and secrets are never written to files.
     #[error("{key} is a secret, which cannot be written to a file; leave it out")]
     Secret {
-        /// The key.
+        /// The key of the secret.
         key: String,
     },
     /// The key cannot result from names in a file.
@@ -222,7 +222,7 @@ pub enum RenderError {
          an invalid '%' sequence); exclude it with a longer prefix"
     )]
     ForeignKey {
-        /// The key.
+        /// The key that no file can contain.
         key: String,
     },
     /// A key has a value, and there are other keys below it.
@@ -232,9 +232,9 @@ pub enum RenderError {
     BothValueAndTable {
         /// The key with a value.
         key: String,
-        /// A key below it.
+        /// A key below the one with a value.
         below: String,
-        /// The format.
+        /// The format that was to be written.
         format: Format,
     },
 }
@@ -265,7 +265,7 @@ pub enum PlanError {
     Key {
         /// The key, relative to the top of the file.
         name: String,
-        /// The reason.
+        /// Why the key is not valid.
         source: key::KeyError,
     },
     /// A plain value would replace a secret, and remain readable in the history.
@@ -274,7 +274,7 @@ pub enum PlanError {
          remove it from the file and write it with `kvctl secret put`, or delete the secret first"
     )]
     Secret {
-        /// The key.
+        /// The key of the secret.
         key: key::Key,
     },
 }

@@ -29,26 +29,29 @@ use super::{
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct SettingsFile {
-    /// The format.
+    /// The format of the file.
     pub format: FileFormat,
-    /// The program that reads it. `None`: recognised by [`Self::path`] and the content, with warnings if that fails.
+    /// The dialect of the program that reads the file. If it is `None`, the dialect is recognised by [`Self::path`] and
+    /// the content, with warnings if that fails.
     pub dialect: Option<Dialect>,
-    /// For writing INI of an unknown dialect: those that need no consideration, from [`FileContent::ruled_out`].
+    /// The dialects that need no consideration when INI of an unknown dialect is written, from
+    /// [`FileContent::ruled_out`].
     pub ruled_out: Vec<Dialect>,
-    /// Its name, which may tell the dialect. It is not opened.
+    /// The name of the file, which may tell the dialect. The file is not opened.
     pub path: PathBuf,
-    /// The prefix of its keys. For .NET, one that ends with `appSettings/` or `connectionStrings/` stands for that
-    /// section alone, as in a file for `configSource`.
+    /// The prefix of the file's keys. For .NET, a prefix that ends with `appSettings/` or `connectionStrings/` stands
+    /// for that section alone, as in a file for `configSource`.
     pub prefix: String,
-    /// For reading: see [`ReadOptions::encoding`].
+    /// The encoding in which the file is read; see [`ReadOptions::encoding`].
     pub encoding: Option<TextEncoding>,
-    /// See [`ReadOptions::registry_root`]. The default for writing is `HKEY_LOCAL_MACHINE\SOFTWARE\Holdfast`.
+    /// The registry key to which the keys of a `.reg` file are relative; see [`ReadOptions::registry_root`]. The default
+    /// for writing is `HKEY_LOCAL_MACHINE\SOFTWARE\Holdfast`.
     pub registry_root: Option<String>,
-    /// For writing: use no markers, although an import then gives some values another type.
+    /// Whether to write no markers of types, although an import then gives some values another type.
     pub plain: bool,
 }
 
-/// How to read a file.
+/// The options for reading a settings file.
 #[derive(Clone, Debug, Default)]
 pub struct ReadOptions {
     /// The encoding of the text. `None`: UTF-8 or UTF-16, which are recognised.
@@ -58,11 +61,11 @@ pub struct ReadOptions {
     pub registry_root: Option<String>,
 }
 
-/// What a file contains.
+/// What a settings file contains.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct FileContent {
-    /// The parameters.
+    /// The parameters and deletions in the file.
     pub document: Document,
     /// Keys whose value is null in the file, which no parameter can be. They are left out.
     pub nulls: Vec<String>,
@@ -70,13 +73,13 @@ pub struct FileContent {
     pub variables: Vec<String>,
     /// Keys whose text contains `;` or `#` after a blank, which some programs take for the beginning of a comment.
     pub comments: Vec<String>,
-    /// For `.reg`: the key to which the others are relative.
+    /// The registry key to which the keys of a `.reg` file are relative.
     pub registry_root: Option<String>,
-    /// For INI: the dialect that was named or recognised.
+    /// The dialect of an INI file that was named or recognised.
     pub dialect: Option<Dialect>,
-    /// For INI of an unknown dialect: those that cannot read the file.
+    /// The dialects that cannot read the file, if it is INI of an unknown dialect.
     pub ruled_out: Vec<Dialect>,
-    /// What was left out, or may be read differently after an export.
+    /// The warnings about what was left out, or may be read differently after an export.
     pub warnings: Vec<FileWarning>,
 }
 
@@ -92,13 +95,13 @@ pub fn read_file(
     file.read(bytes)
 }
 
-/// Writes parameters to a file, like [`SettingsFile::write`] without the warnings.
+/// Writes parameters to a file. [`SettingsFile::write`] also returns the warnings.
 pub fn write_file(entries: &[(String, Value)], format: FileFormat) -> Result<Vec<u8>, RenderError> {
     Ok(SettingsFile::new(format).write(entries)?.bytes)
 }
 
 impl SettingsFile {
-    /// A file of which only the format is known.
+    /// Describes a file of which only the format is known.
     pub fn new(format: FileFormat) -> Self {
         Self {
             format,
@@ -169,8 +172,8 @@ impl SettingsFile {
         }
     }
 
-    /// What a key means to the program. It is the same for keys that are two spellings of one setting, such as
-    /// `max_connections` and `max-connections` for MySQL.
+    /// Returns the setting that a key stands for in the file's program. The result is the same for two spellings of one
+    /// setting, such as `max_connections` and `max-connections` for MySQL.
     pub fn setting(&self, key: &str) -> String {
         match self.format {
             FileFormat::Typed(Format::Reg) | FileFormat::Dotnet => key.to_lowercase(),

@@ -23,7 +23,7 @@ pub enum FileFormat {
 }
 
 impl FileFormat {
-    /// All formats.
+    /// All file formats.
     pub const ALL: [Self; 10] = [
         Self::Typed(Format::Json),
         Self::Typed(Format::Yaml),
@@ -37,7 +37,7 @@ impl FileFormat {
         Self::Dotnet,
     ];
 
-    /// The name on the command line.
+    /// Returns the name of the format on the command line.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Typed(format) => format.as_str(),

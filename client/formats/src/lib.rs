@@ -58,7 +58,7 @@ pub use pairs::from_files;
 pub use plain::plain_text;
 pub use warning::{FileWarning, WarningReason};
 
-/// A file format.
+/// A file format that keeps the types of parameters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
     /// A registry export, "Windows Registry Editor Version 5.00".
@@ -73,12 +73,12 @@ pub enum Format {
     Env,
 }
 
-/// The content of a file.
+/// The parameters and deletions in a settings file.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Document {
     /// Parameters to set, in the order of the file.
     pub entries: Vec<Parameter>,
-    /// Deletions to apply before. Only `.reg` files contain them.
+    /// The deletions to apply before the parameters are set. Only `.reg` files contain them.
     pub deletions: Vec<Deletion>,
 }
 
@@ -87,18 +87,18 @@ pub struct Document {
 pub struct Parameter {
     /// The key, relative to the top of the file.
     pub key: String,
-    /// The value.
+    /// The value of the parameter.
     pub value: Value,
     /// The line number, starting with 1, if known.
     pub line: Option<usize>,
 }
 
-/// A deletion. Keys that the same file sets are not deleted.
+/// A deletion that a file asks for. Keys that the same file sets are not deleted.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Deletion {
-    /// One key.
+    /// Deletes one key.
     Key(String),
-    /// All keys with this prefix, which is empty or ends with `/`.
+    /// Deletes all keys with this prefix, which is empty or ends with `/`.
     Tree(String),
 }
 
@@ -137,10 +137,10 @@ pub fn key_part(name: &str) -> String {
 }
 
 impl Format {
-    /// All formats.
+    /// All formats that keep the types of parameters.
     pub const ALL: [Self; 5] = [Self::Reg, Self::Json, Self::Yaml, Self::Toml, Self::Env];
 
-    /// The name on the command line, which is also the file extension.
+    /// Returns the name of the format on the command line, which is also the file extension.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Reg => "reg",

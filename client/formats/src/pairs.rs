@@ -88,7 +88,8 @@ pub(super) fn read_etcd(text: &str, found: &mut Findings) {
     }
 }
 
-/// Parameters from the files of a folder: their paths, with `/` between the parts, and their contents, unchanged.
+/// Creates parameters from the files of a folder. Each path, with `/` between its parts, becomes a key, and the
+/// unchanged content becomes its value.
 pub fn from_files(
     files: impl IntoIterator<Item = (String, Vec<u8>)>,
 ) -> Result<Document, InvalidFile> {

@@ -5,6 +5,8 @@ use holdfast_proto::Value;
 
 use super::{document, env};
 
+/// Converts a value to text, for a program that does not know its type.
+///
 /// A list has one item per line, and JSON is unchanged, except for dates. Bytes are text, as etcd clients write it, or
 /// else base64. A secret is empty.
 pub fn plain_text(value: &Value) -> String {

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt};
 
-/// A key or a line that deserves a look. Contains no value.
+/// A warning about a key or a line of a settings file. It contains no value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FileWarning {
@@ -10,7 +10,7 @@ pub struct FileWarning {
     pub key: String,
     /// The line, starting with 1, in a file that was read.
     pub line: Option<usize>,
-    /// The reason.
+    /// The reason for the warning.
     pub reason: WarningReason,
 }
 
@@ -69,7 +69,7 @@ impl FileWarning {
         }
     }
 
-    /// One sentence for each reason, with the keys and lines.
+    /// Summarizes warnings as one sentence for each reason, with the keys and lines.
     pub fn summarize(warnings: &[Self]) -> Vec<(WarningReason, String)> {
         let mut places = BTreeMap::<_, Vec<_>>::new();
         for warning in warnings {

@@ -34,30 +34,71 @@ use crate::{
     kv::if_absent::create_unless,
 };
 
-/// Manages named keys. Created by [`Client::transit`].
+/// Creates, rotates and opens named keys. Created by [`Client::transit`].
 #[derive(Clone, Debug)]
 pub struct TransitClient(Client);
 
 impl Client {
-    /// Named keys for the data of services.
+    /// Returns the client for named keys, with which services encrypt their own data.
     pub fn transit(&self) -> TransitClient {
         TransitClient(self.clone())
     }
 }
 
 impl TransitClient {
-    /// Creates a key with its first version.
+    /// Creates a named key with its first version. `note` appears in the history.
+    ///
+    /// A program that sets up its key at each start uses [`create_if_absent`](Self::create_if_absent).
+    ///
+    /// # Errors
+    ///
+    /// * [`TransitError::Exists`] if a key has this name.
+    /// * [`TransitError::NotPossible`] if a node runs a release without named keys.
+    /// * [`TransitError::Read`] or [`TransitError::Write`] if no majority answers, or if the cluster refuses the request.
+    ///   Only after [`WriteError::Unknown`] may the key have been created.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_client::transit::TransitName;
+    ///
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let name: TransitName = "billing-data".parse()?;
+    /// client.transit().create(&name, "for account numbers").await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn create(&self, name: &TransitName, note: &str) -> Result<(), TransitError> {
         self.create_as(name, false, note).await
     }
 
-    /// Creates a key unless it exists, like [`Client::put_if_absent`].
+    /// Creates a named key unless it exists, and returns whether this call has created it.
+    ///
+    /// If the node that answers already has the key, the call needs no majority.
+    ///
+    /// # Errors
+    ///
+    /// Returns the errors of [`create`](Self::create), but not because the key exists.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// if client.transit().create_if_absent(&"billing-data".parse()?).await? {
+    ///     println!("this is the first start");
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub async fn create_if_absent(&self, name: &TransitName) -> Result<bool, TransitError> {
         let exists = |consistency| async move { Ok(self.read(name, consistency).await?.exists()) };
         create_unless(exists, self.create(name, "")).await
     }
 
     /// Creates a key that encrypts only [with a context](TransitKey::with_context). Earlier releases refuse to use it.
+    ///
+    /// # Errors
+    ///
+    /// Returns the errors of [`create`](Self::create), and [`TransitError::NotPossible`] if a node runs a release without
+    /// derived keys.
     pub async fn create_derived(&self, name: &TransitName, note: &str) -> Result<(), TransitError> {
         self.create_as(name, true, note).await
     }
@@ -108,7 +149,26 @@ impl TransitClient {
         })
     }
 
-    /// Adds a version, and returns its number. The cluster activates it when all [holders](Self::holders) have it.
+    /// Adds a version to a named key, and returns its number.
+    ///
+    /// The cluster activates the version when all [holders](Self::holders) have it. Older versions still decrypt until you
+    /// [retire](Self::retire) them.
+    ///
+    /// # Errors
+    ///
+    /// * [`TransitError::Missing`] if there is no such key.
+    /// * [`TransitError::NotPossible`] if the key has no version number left.
+    /// * [`TransitError::Read`] or [`TransitError::Write`] if no majority answers, or if the cluster refuses the request.
+    ///   Only after [`WriteError::Unknown`] may the version have been added.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let version = client.transit().rotate(&"billing-data".parse()?, "yearly rotation").await?;
+    /// println!("version {version} encrypts as soon as every service has it");
+    /// # Ok(()) }
+    /// ```
     pub async fn rotate(&self, name: &TransitName, note: &str) -> Result<u32, TransitError> {
         loop {
             let key = self.get(name).await?;
@@ -124,7 +184,8 @@ impl TransitClient {
         }
     }
 
-    /// Activates the newest version at once. A holder that lacks it cannot decrypt new data until it reaches a server.
+    /// Activates the newest version of a named key at once. A holder that lacks the version cannot decrypt new data until
+    /// it reaches a server.
     pub async fn activate(&self, name: &TransitName, note: &str) -> Result<(), TransitError> {
         while let Some(transaction) = self.get(name).await?.activation() {
             self.0.transact(transaction, note).await?;
@@ -132,9 +193,16 @@ impl TransitClient {
         Ok(())
     }
 
-    /// Destroys a version that is not active. What it has encrypted can never be decrypted again.
+    /// Destroys a version of a named key that is older than the active one. What it has encrypted can never be decrypted
+    /// again, so [rewrap](TransitKey::rewrap) that data first.
     ///
-    /// Refused while a [holder](Self::holders) may still encrypt with it.
+    /// # Errors
+    ///
+    /// * [`TransitError::Missing`] or [`TransitError::NoVersion`] if there is no such key or version.
+    /// * [`TransitError::NotPossible`] if the version is the active one or a newer one.
+    /// * [`TransitError::Write`] while a [holder](Self::holders) may still encrypt with the version.
+    /// * [`TransitError::Read`] or [`TransitError::Write`] if no majority answers, or if access is denied. Only after
+    ///   [`WriteError::Unknown`] may the version have been destroyed.
     pub async fn retire(
         &self,
         name: &TransitName,
@@ -164,7 +232,7 @@ impl TransitClient {
             .await
     }
 
-    /// Destroys all versions, and removes the key. A later key of this name continues with the next number.
+    /// Destroys all versions of a named key, and removes the key. A later key of this name continues with the next number.
     pub async fn destroy(&self, name: &TransitName, note: &str) -> Result<(), TransitError> {
         for version in self.get(name).await?.versions.into_keys() {
             self.destroy_version(name, version, note, v1::Intent::Deliberate)
@@ -174,7 +242,11 @@ impl TransitClient {
         Ok(())
     }
 
-    /// The versions of a key.
+    /// Returns the versions of a named key, without their secrets.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`TransitError::Missing`] if there is no such key, and [`TransitError::Read`] if it cannot be read.
     pub async fn get(&self, name: &TransitName) -> Result<KeyVersions, TransitError> {
         let key = self.read(name, Consistency::Linearizable).await?;
         key.exists()
@@ -182,7 +254,7 @@ impl TransitClient {
             .ok_or_else(|| TransitError::Missing(name.clone()))
     }
 
-    /// The keys that the caller may read, by name.
+    /// Returns the named keys that the caller may read, ordered by name.
     pub async fn list(&self) -> Result<Vec<KeyVersions>, TransitError> {
         let mut entries = Vec::new();
         for range in self
@@ -216,16 +288,31 @@ impl TransitClient {
             .collect())
     }
 
-    /// The services and agents that decrypt with a key, also those that are not running. Each has the versions up to the
-    /// revision of its report.
+    /// Returns the services and agents that decrypt with a named key, also those that are not running. Each has the
+    /// versions up to the revision of its report.
     pub async fn holders(&self, name: &TransitName) -> Result<Vec<FleetEntry>, TransitError> {
         let mut entries = self.0.fleet().list(name.prefix()).await?.entries;
         entries.retain(|entry| entry.report.subject == crate::Subject::config(name.prefix()));
         Ok(entries)
     }
 
-    /// Encrypts and decrypts with a key. It needs the rule `read,reveal:holdfast/transit/NAME/`; the audit log records each
-    /// version that is read, with the reason.
+    /// Prepares to encrypt and decrypt with a named key. Nothing is read before [`TransitLoader::open`].
+    ///
+    /// The service needs a role with the rule `read,reveal:holdfast/transit/NAME/`. The audit log records each version that
+    /// is read, with `reason`.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let key = client
+    ///     .transit()
+    ///     .key("billing-data".parse()?, "billing run")
+    ///     .cache("/var/lib/billing/keys")
+    ///     .open()
+    ///     .await?;
+    /// # Ok(()) }
+    /// ```
     pub fn key(&self, name: TransitName, reason: &str) -> TransitLoader {
         TransitLoader::new(&self.0, name, reason)
     }

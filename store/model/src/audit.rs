@@ -3,16 +3,16 @@
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use holdfast_proto::{NodeId, Timestamp, v1};
 
-/// An audit record.
+/// A record of the audit log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuditRecord {
-    /// The member that recorded it.
+    /// The member that wrote the record.
     pub member: NodeId,
-    /// Counts the records of that member, starting with 1.
+    /// The number of the record among those of its member, starting with 1.
     pub sequence: u64,
-    /// The time on that member's clock.
+    /// When the record was written, on its member's clock.
     pub at: Timestamp,
-    /// `client/NAME`, `node/NAME` or `nobody`; empty for a record about the log itself.
+    /// The caller: `client/NAME`, `node/NAME` or `nobody`. Empty for a record about the log itself.
     pub identity: String,
     /// The full name of the gRPC method, or `audit/…` for a record about the log itself.
     pub act: String,
@@ -22,11 +22,11 @@ pub struct AuditRecord {
     pub revision: u64,
     /// Whether access was allowed; `None`: the record is not about a request.
     pub allowed: Option<bool>,
-    /// The rule that decided.
+    /// The access rule that decided about the request.
     pub rule: String,
     /// The reason given by the caller.
     pub reason: String,
-    /// `SESSION:SEQUENCE` for a write.
+    /// The id of a write request, as `SESSION:SEQUENCE`.
     pub request: String,
     /// The caller's address; empty: the node's own process.
     pub address: String,
@@ -36,7 +36,7 @@ pub struct AuditRecord {
 }
 
 impl AuditRecord {
-    /// The record as `kvctl` prints it and as nodes send it to syslog.
+    /// Returns the record as JSON, as `kvctl` prints it and as nodes send it to syslog.
     pub fn to_json(&self) -> serde_json::Value {
         let at = jiff::Timestamp::from_millisecond(self.at.as_millis() as i64).unwrap_or_default();
         let mut json = serde_json::json!({

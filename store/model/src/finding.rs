@@ -10,19 +10,19 @@ use crate::app::AppName;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {
-    /// Worth knowing.
+    /// The finding is worth knowing.
     Notice,
-    /// Act soon.
+    /// Someone should act soon.
     Warning,
-    /// Act now: something does not work.
+    /// Something does not work, and someone must act now.
     Critical,
 }
 
 impl Severity {
-    /// Most severe first.
+    /// All severities, the most severe first.
     pub const ALL: [Self; 3] = [Self::Critical, Self::Warning, Self::Notice];
 
-    /// Its name in lower case.
+    /// Returns the name of the severity in lower case.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Notice => "notice",

@@ -15,11 +15,11 @@ use crate::rollout;
 pub enum Layer {
     /// A default in the code.
     Default,
-    /// Cluster-wide: `billing/timeout`.
+    /// A key for the whole cluster, such as `billing/timeout`.
     Cluster,
-    /// For a role: `billing/timeout@role:web`.
+    /// A key for a role, such as `billing/timeout@role:web`.
     Role(String),
-    /// For a node: `billing/timeout@node:db7`.
+    /// A key for a node, such as `billing/timeout@node:db7`.
     Node(String),
     /// An emergency override in a file on the service's host.
     Override,

@@ -20,23 +20,23 @@ use crate::{
     transaction::{Condition, Operation, Transaction},
 };
 
-/// A proposal as it is stored.
+/// A proposed change of keys, as the cluster stores it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ProposedChange {
-    /// What it changes.
+    /// The keys that the proposal changes.
     pub keys: Vec<ProposedKey>,
     /// The comment for the history.
     pub note: String,
-    /// Whether it was decided.
+    /// Whether the proposal was decided, and how.
     pub state: ChangeState,
-    /// Why it was rejected, or applied without approval; empty: neither.
+    /// Why the proposal was rejected, or applied without approval. Empty otherwise.
     #[serde(default)]
     pub reason: String,
-    /// Who proposed it, once it is decided. Empty if an earlier release decided it.
+    /// Who made the proposal, once it is decided. Empty if an earlier release decided it.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub proposer: String,
-    /// Who approved it. Empty if nobody did, or an earlier release applied it.
+    /// Who approved the proposal. Empty if nobody did, or if an earlier release applied it.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub approver: String,
 }
@@ -45,9 +45,9 @@ pub struct ProposedChange {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ProposedKey {
-    /// The key.
+    /// The key to write or delete.
     pub key: String,
-    /// The revision of the version that it replaces; 0: the key did not exist.
+    /// The revision of the version that the proposal replaces; 0 if the key did not exist.
     pub replaces: u64,
     /// The new value; `None`: the key is deleted. A secret is an empty [`Value::Sealed`].
     #[serde(with = "stored_value")]
@@ -59,18 +59,18 @@ pub struct ProposedKey {
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum ChangeState {
-    /// Nobody has decided yet.
+    /// Nobody has decided about the proposal yet.
     Proposed,
-    /// It was applied.
+    /// The proposal was approved and applied.
     Approved,
-    /// It was applied by its author alone, in an emergency.
+    /// The proposal was applied by its author alone, in an emergency.
     Emergency,
-    /// It was not applied.
+    /// The proposal was rejected, and not applied.
     Rejected,
 }
 
 impl ChangeState {
-    /// The state as a word.
+    /// Returns the state as a word.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Proposed => "proposed",
@@ -90,7 +90,7 @@ impl ProposedChange {
         format::read(json)
     }
 
-    /// The value to store.
+    /// Returns the proposal as JSON, as the cluster stores it.
     pub fn to_json(&self) -> String {
         format::write(self)
     }

@@ -31,14 +31,14 @@ pub struct Rollout {
     pub steps: Vec<RolloutStep>,
     /// How long the instances of a step must work with the new values before the next one begins, in ms.
     pub wait_ms: u64,
-    /// The state.
+    /// Whether the rollout is running, is paused or has ended.
     pub state: RolloutState,
     /// The number of steps that have begun.
     pub step: usize,
     /// The instances with the new values, by their names in the fleet.
     #[serde(default)]
     pub instances: Vec<String>,
-    /// Why it was reverted; empty: it was not.
+    /// Why the rollout was reverted. Empty if it was not.
     #[serde(default)]
     pub reason: String,
     /// When the latest step began or its instances were asked to report again, in cluster time (ms).
@@ -47,12 +47,13 @@ pub struct Rollout {
     /// Since when all instances of the latest step work with the new values, in cluster time (ms); 0: not yet.
     #[serde(default)]
     pub working_since_ms: u64,
-    /// The keys, with their revisions before the rollout; 0: the key did not exist.
+    /// The keys that the rollout changes, with their revisions before it; 0 if the key did not exist.
     pub keys: BTreeMap<String, u64>,
     /// The comment for the history.
     #[serde(default)]
     pub note: String,
-    /// Whether it writes its values even if a schema refuses them. `None`: a program of 0.2.2 or earlier wrote the record.
+    /// Whether the rollout writes its values even if a schema refuses them. `None` if a program of 0.2.2 or earlier wrote
+    /// the record.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ignores_schemas: Option<bool>,
 }
@@ -64,7 +65,7 @@ pub struct Rollout {
 pub enum RolloutState {
     /// The next step begins as soon as the present one has worked for long enough.
     Running,
-    /// No further step begins. Problems still revert it.
+    /// No further step begins. Problems still revert the rollout.
     Paused,
     /// All instances use the new values, which replaced the previous ones.
     Finished,
@@ -73,7 +74,7 @@ pub enum RolloutState {
 }
 
 impl RolloutState {
-    /// The state as a word.
+    /// Returns the state as a word.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Running => "running",
@@ -90,13 +91,13 @@ impl RolloutState {
 }
 
 impl Rollout {
-    /// The prefix of the records.
+    /// The prefix of the keys that hold the records of rollouts.
     pub const PREFIX: &'static str = "rollouts/";
     /// The name of the item in reports with which a client says that it supports rollouts.
     #[doc(hidden)]
     pub const ITEM: &'static str = ItemKind::Rollouts.name();
 
-    /// Parses a record.
+    /// Parses the stored record of a rollout.
     pub fn from_json(json: &str) -> Result<Self, serde_json::Error> {
         format::read(json)
     }

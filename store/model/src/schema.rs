@@ -31,17 +31,18 @@ pub use self::{
     fields::{FieldDescription, UnknownField},
 };
 
-/// What a version of a service expects under a prefix.
+/// The schema of the settings that a version of a service expects under a prefix.
 ///
 /// ```
-/// use holdfast_client::ConfigSchema;
+/// use holdfast_client::config::ConfigSchema;
 ///
 /// let json_schema = serde_json::json!({
 ///     "type": "object",
 ///     "properties": { "timeout_seconds": { "type": "integer", "minimum": 1, "maximum": 600 } },
 /// });
 /// let schema = ConfigSchema::new("billing/", "web", "1.4.2", json_schema);
-/// assert_eq!(schema.key().unwrap().to_string(), "schemas/billing/web/1.4.2");
+/// assert_eq!(schema.key()?.to_string(), "schemas/billing/web/1.4.2");
+/// # Ok::<(), holdfast_client::kv::KeyError>(())
 /// ```
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -57,7 +58,8 @@ pub struct ConfigSchema {
     /// The values of fields without a key.
     #[serde(default, skip_serializing_if = "Json::is_null")]
     pub defaults: Json,
-    /// Whether its users are listed by `kvctl fleet`. Then it no longer applies after 30 days without any.
+    /// Whether the services with this schema report to the cluster. If so, the schema no longer applies after 30 days
+    /// without any of them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reported: bool,
     /// Whether the service reads its keys as a [`Setting`](crate::setting::Setting), as the SDK does from 0.2.3 on. Other
@@ -75,7 +77,7 @@ impl ConfigSchema {
     /// The prefix of all schemas.
     pub const PREFIX: &'static str = "schemas/";
 
-    /// The schema of a service that does not publish it itself.
+    /// Creates the schema for a service that does not publish one itself.
     pub fn new(
         prefix: impl Into<String>,
         service: impl Into<String>,
@@ -101,7 +103,7 @@ impl ConfigSchema {
         name.is_some_and(|name| !(self.skips_locks && is_lock(name, lease, Some(value))))
     }
 
-    /// The key under which it is stored.
+    /// Returns the key under which the schema is stored.
     pub fn key(&self) -> Result<Key, KeyError> {
         let part = |text: &str| text.replace(['/', '@'], "-");
         let separator = if self.prefix.is_empty() || self.prefix.ends_with('/') {

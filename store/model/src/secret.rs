@@ -6,7 +6,7 @@ use serde::de::IgnoredAny;
 
 use crate::{proposal, rollout};
 
-/// A secret with the content and the type of a value.
+/// Creates a secret with the content and the type of a value.
 ///
 /// ```
 /// use holdfast_client::{Value, secret};
@@ -22,7 +22,8 @@ pub fn from_value(value: &Value) -> Secret {
     secret.with_type(type_of(value.kind()))
 }
 
-/// The value of a typed secret, as a copy that is not wiped. `None`: it is untyped, or does not fit its type.
+/// Returns the value of a typed secret, as a copy that is not wiped. Returns `None` if the secret is untyped, or does not fit
+/// its type.
 ///
 /// ```
 /// use holdfast_client::{Secret, Value, secret::{self, SecretType}};

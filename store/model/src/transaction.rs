@@ -8,11 +8,11 @@ use holdfast_seal::{Secret, SecretType};
 
 use crate::secret;
 
-/// Operations that depend on conditions.
+/// Reads and writes that the cluster applies as one step, depending on conditions.
 ///
 /// ```
-/// use holdfast_client::{Condition, Key, Operation, Transaction};
-/// # fn main() -> Result<(), holdfast_client::KeyError> {
+/// use holdfast_client::{Key, kv::{Condition, Operation, Transaction}};
+/// # fn main() -> Result<(), holdfast_client::kv::KeyError> {
 /// let key = Key::try_from("jobs/7/owner")?;
 /// let claim = Transaction::new()
 ///     .when(Condition::absent(&key))
@@ -23,20 +23,20 @@ use crate::secret;
 #[derive(Clone, Debug, Default)]
 pub struct Transaction(v1::Transaction);
 
-/// A condition on one key or range.
+/// A condition of a [`Transaction`] on one key or range.
 #[derive(Clone, Debug)]
 pub struct Condition(v1::Compare);
 
-/// A read, put, delete or nested transaction.
+/// A step of a [`Transaction`]: a read, a put, a delete or a nested transaction.
 #[derive(Clone, Debug)]
 pub struct Operation(v1::Operation);
 
-/// How a key's current state must relate to the target.
+/// How a key's current state must relate to the [`Target`] of a condition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Relation {
-    /// Equal to the target.
+    /// The current state is equal to the target.
     Equal,
-    /// Not equal.
+    /// The current state differs from the target.
     NotEqual,
     /// The current state is greater than the target.
     Greater,
@@ -44,18 +44,18 @@ pub enum Relation {
     Less,
 }
 
-/// The property of a key to compare, and its target.
+/// The property of a key that a condition compares, and the value to compare it with.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Target {
-    /// The version; 0: the key does not exist.
+    /// Compares the key's version, which is 0 if the key does not exist.
     Version(u64),
-    /// The revision that created the key; 0: the key does not exist.
+    /// Compares the revision that created the key, which is 0 if the key does not exist.
     Created(u64),
-    /// The revision of the current version; 0: the key does not exist.
+    /// Compares the revision of the key's current version, which is 0 if the key does not exist.
     Modified(u64),
-    /// The lease id; 0: none.
+    /// Compares the id of the key's lease, which is 0 if the key has none.
     Lease(u64),
-    /// The value. Never matches a missing key.
+    /// Compares the key's value. A missing key never matches.
     Value(Value),
 }
 
@@ -86,7 +86,7 @@ impl Transaction {
         self
     }
 
-    /// The number of operations in both branches, including nested ones.
+    /// Returns the number of operations in both branches, including nested ones.
     pub fn operations(&self) -> usize {
         operations(&self.0)
     }
@@ -151,7 +151,7 @@ impl Condition {
         Self::new(KeyRange::single(key), Relation::Greater, Target::Version(0))
     }
 
-    /// Requires that the current version was written at this revision.
+    /// Requires that the current version of the key was written at this revision.
     pub fn modified_at(key: &Key, revision: Revision) -> Self {
         let target = Target::Modified(revision.get());
         Self::new(KeyRange::single(key), Relation::Equal, target)
@@ -167,7 +167,7 @@ impl Condition {
         )
     }
 
-    /// Requires this value.
+    /// Requires that the key has this value.
     pub fn value_is(key: &Key, value: impl Into<Value>) -> Self {
         let target = Target::Value(value.into());
         Self::new(KeyRange::single(key), Relation::Equal, target)
@@ -194,8 +194,8 @@ impl Operation {
     /// Nodes of earlier releases refuse the transaction.
     ///
     /// ```
-    /// use holdfast_client::{Key, Operation, Transaction};
-    /// # fn main() -> Result<(), holdfast_client::KeyError> {
+    /// use holdfast_client::{Key, kv::{Operation, Transaction}};
+    /// # fn main() -> Result<(), holdfast_client::kv::KeyError> {
     /// let new_database = Transaction::new()
     ///     .then(Operation::put(&Key::new("shop/db/host")?, "db2"))
     ///     .then(Operation::put_secret(&Key::new("shop/db/password")?, "hunter2"));
@@ -226,7 +226,7 @@ impl Operation {
         Self::range(KeyRange::single(key), 0)
     }
 
-    /// Reads a range; limit 0: no limit.
+    /// Reads at most `limit` keys of a range, or all of them if `limit` is 0.
     pub fn range(range: KeyRange, limit: u64) -> Self {
         Self::wrap(v1::operation::Operation::Range(v1::RangeOperation {
             range: Some(range.into()),

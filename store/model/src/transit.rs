@@ -27,22 +27,22 @@ pub const FOLDER: &str = "holdfast/transit/";
 /// The length of a version.
 pub const KEY_BYTES: usize = 32;
 
-/// The name of a key: up to 64 letters, digits, `-`, `_` and `.`, beginning with a letter or a digit.
+/// The name of a named key: up to 64 letters, digits, `-`, `_` and `.`, beginning with a letter or a digit.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 #[serde(try_from = "String")]
 pub struct TransitName(String);
 
-/// The versions of a key.
+/// The versions of a named key, without their secrets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct KeyVersions {
-    /// Its name.
+    /// The name of the key.
     pub name: TransitName,
-    /// Those that are not retired, each with the revision and the time of its creation.
+    /// The versions that are not retired, each with the revision and the time of its creation.
     pub versions: BTreeMap<u32, (u64, Timestamp)>,
     /// The version that encrypts.
     pub active: u32,
-    /// The revision that has activated it; 0 for the first version.
+    /// The revision that has activated the active version; 0 for the first version.
     pub activated: u64,
     /// Whether each context has a key of its own.
     pub is_derived: bool,
@@ -65,32 +65,32 @@ impl TransitName {
         &self.0
     }
 
-    /// The beginning of its keys in the store.
+    /// Returns the prefix under which the store keeps this named key.
     pub fn prefix(&self) -> String {
         format!("{FOLDER}{self}/")
     }
 
-    /// Its keys in the store.
+    /// Returns the range in which the store keeps this named key.
     pub fn range(&self) -> KeyRange {
         KeyRange::prefix(self.prefix())
     }
 
-    /// The secret of a version.
+    /// Returns the key in the store that holds the secret of a version.
     pub fn version_key(&self, version: u32) -> Key {
         Key::new(format!("{}versions/{version}", self.prefix())).expect("names are short")
     }
 
-    /// The key `active`.
+    /// Returns the key in the store that names the active version.
     pub fn active_key(&self) -> Key {
         Key::new(format!("{}active", self.prefix())).expect("names are short")
     }
 
-    /// The key that stays when a version is destroyed.
+    /// Returns the key in the store that stays when a version is destroyed.
     pub fn retired_key(&self, version: u32) -> Key {
         Key::new(format!("{}retired/{version}", self.prefix())).expect("names are short")
     }
 
-    /// The name and the version in a [`Self::retired_key`].
+    /// Returns the name and the version in a [`Self::retired_key`].
     pub fn of_retired_key(key: &Key) -> Option<(Self, u32)> {
         let (name, version) = key
             .as_str()?
@@ -99,7 +99,8 @@ impl TransitName {
         Some((name.parse().ok()?, parse_version(version)?))
     }
 
-    /// The name in a key of the store, and its version; `None` for `active`.
+    /// Returns the name and the version to which a key of the store belongs. The version is `None` for the
+    /// [`Self::active_key`].
     pub fn of_key(key: &Key) -> Option<(Self, Option<u32>)> {
         let (name, part) = key.as_str()?.strip_prefix(FOLDER)?.split_once('/')?;
         let version = match part {
@@ -126,7 +127,7 @@ pub fn active_value(version: u32, derived: bool) -> Value {
 }
 
 impl KeyVersions {
-    /// Reads the keys of the store that belong to one name.
+    /// Builds the versions of a named key from its entries in the store.
     pub fn read<'a>(
         name: TransitName,
         keys: impl Iterator<Item = Stored<'a>>,
@@ -169,12 +170,13 @@ impl KeyVersions {
         !self.versions.is_empty() || self.activated > 0
     }
 
-    /// The highest number that was used.
+    /// Returns the highest number among the active version and those that are not retired.
     pub fn latest(&self) -> u32 {
         self.versions.keys().copied().fold(self.active, u32::max)
     }
 
-    /// The number for a rotation when the store has this revision, and has last lost history before `lost_before`.
+    /// Returns the number of the next version, when the store has this revision and has last lost history before
+    /// `lost_before`.
     ///
     /// A recovery or revert may have lost versions. Their numbers stay free, so that a backup can bring them back.
     pub fn next_version(&self, revision: u64, lost_before: u64) -> Option<u32> {
@@ -193,7 +195,8 @@ impl KeyVersions {
         Some(next.max(self.highest_lost.max(self.highest_retired).checked_add(1)?))
     }
 
-    /// The number with which a key begins. It is above the lost and destroyed versions of an earlier key of this name.
+    /// Returns the number of a new key's first version. It is above the lost and destroyed versions of an earlier key
+    /// of this name.
     pub fn first_version(&self) -> u32 {
         let above_lost = match self.highest_lost {
             0 => 1,
@@ -212,13 +215,13 @@ impl KeyVersions {
         highest.saturating_add(LOSS_GAP)
     }
 
-    /// The version that waits to become active, with its revision and time.
+    /// Returns the version that waits to become active, with its revision and time.
     pub fn pending(&self) -> Option<(u32, u64, Timestamp)> {
         let (version, (revision, at)) = self.versions.last_key_value()?;
         (*version > self.active).then_some((*version, *revision, *at))
     }
 
-    /// Makes the pending version active, unless something has changed since it was read.
+    /// Returns the transaction that activates the pending version, unless the key has changed since it was read.
     pub fn activation(&self) -> Option<Transaction> {
         let ((version, revision, _), key) = (self.pending()?, self.name.active_key());
         let transaction = Transaction::new()
@@ -230,7 +233,7 @@ impl KeyVersions {
         Some(transaction.then(Operation::put(&key, active_value(version, self.is_derived))))
     }
 
-    /// Checks what one write does to a key.
+    /// Checks that one write may change the key from this state to `after`.
     pub fn check_change_to(&self, after: &Self) -> Result<(), Violation> {
         let name = &self.name;
         for (version, written) in &self.versions {

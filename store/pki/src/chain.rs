@@ -22,44 +22,44 @@ pub struct CertificateChain {
     info: CertificateInfo,
 }
 
-/// What a certificate says.
+/// The details of a certificate, such as its names and its validity.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct CertificateInfo {
-    /// Whom it is for.
+    /// The subject for whom the certificate was issued.
     pub subject: String,
-    /// Who signed it.
+    /// The issuer that signed the certificate.
     pub issuer: String,
-    /// Its DNS names and IP addresses.
+    /// The DNS names and IP addresses of the certificate.
     pub names: Vec<String>,
-    /// The start of its validity.
+    /// The start of the certificate's validity.
     pub not_before: SystemTime,
-    /// The end of its validity.
+    /// The end of the certificate's validity.
     pub not_after: SystemTime,
-    /// The serial number, hexadecimal.
+    /// The serial number of the certificate, hexadecimal.
     pub serial: String,
     /// SHA-256 of the certificate, hexadecimal.
     pub fingerprint: String,
     /// SHA-1 of the certificate, hexadecimal. Windows finds certificates by it.
     pub thumbprint: String,
-    /// Identifies the key pair: SHA-256 of the public key (SubjectPublicKeyInfo), hexadecimal.
+    /// The id of the key pair: SHA-256 of the public key (SubjectPublicKeyInfo), hexadecimal.
     pub key_id: String,
-    /// Whether it is the certificate of a CA.
+    /// Whether the certificate belongs to a CA.
     pub is_ca: bool,
-    /// SubjectPublicKeyInfo, DER.
+    /// The public key of the certificate, as SubjectPublicKeyInfo in DER.
     pub public_key: Vec<u8>,
 }
 
 impl CertificateChain {
-    /// From PEM, in any order. Ignores everything else in the text.
+    /// Reads a chain from certificates in PEM, in any order. Ignores everything else in the text.
     pub fn from_pem(pem: &[u8]) -> Result<Self, CertificateError> {
         let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
         let certificates = certificates.map_err(|error| damaged(&error))?;
         Self::new(certificates, None)
     }
 
-    /// The first certificate in PEM with those that signed it. Others are ignored: a list of trusted CAs can contain
-    /// several.
+    /// Reads the first certificate in PEM, with those that signed it. Other certificates are ignored, because a list of trusted
+    /// CAs can contain several.
     pub fn first_in(pem: &[u8]) -> Result<Self, CertificateError> {
         let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
         let certificates = certificates.map_err(|error| damaged(&error))?;
@@ -80,8 +80,8 @@ impl CertificateChain {
         })
     }
 
-    /// Puts certificates into order. The first will be the one for `public_key`
-    /// (SubjectPublicKeyInfo, DER), or the one that signed no other.
+    /// Creates a chain by putting certificates into order. The first will be the one for `public_key` (SubjectPublicKeyInfo,
+    /// DER), or the one that signed no other.
     pub fn new(
         certificates: Vec<CertificateDer<'static>>,
         public_key: Option<&[u8]>,
@@ -127,7 +127,7 @@ impl CertificateChain {
         Ok((chain, path.unrelated.map(|one| subject(&all[one]))))
     }
 
-    /// This chain, continued with those of `others` that have signed it.
+    /// Returns this chain, continued with those of `others` that have signed it.
     pub fn continued(&self, others: &[CertificateDer<'static>]) -> Self {
         let all = [&self.certificates, others].concat();
         Self::with_rest(all, Some(&self.info.public_key))
@@ -146,7 +146,7 @@ impl CertificateChain {
         infos.drain(last + 1..).map(|info| info.subject).collect()
     }
 
-    /// What each certificate says, the service's first.
+    /// Returns the details of each certificate in the chain, the service's first.
     pub fn infos(&self) -> impl Iterator<Item = CertificateInfo> {
         let all = self.certificates.iter();
         all.filter_map(|one| Some(CertificateInfo::of(one, &parse(one).ok()?)))
@@ -231,12 +231,12 @@ impl CertificateChain {
         })
     }
 
-    /// The certificates, the service's first.
+    /// Returns the certificates of the chain, the service's first.
     pub fn certificates(&self) -> &[CertificateDer<'static>] {
         &self.certificates
     }
 
-    /// What the service's certificate says.
+    /// Returns the details of the service's certificate, which is the first of the chain.
     pub fn info(&self) -> &CertificateInfo {
         &self.info
     }
@@ -252,7 +252,7 @@ impl CertificateChain {
         parsed.is_ok_and(|one| path::is_root(&one))
     }
 
-    /// PEM, the service's certificate first.
+    /// Returns the chain as PEM, the service's certificate first.
     pub fn to_pem(&self) -> String {
         self.certificates
             .iter()

@@ -24,9 +24,9 @@ use super::{
 /// ```
 #[derive(Debug, Default)]
 pub struct CertificateFile {
-    /// In the order of the file.
+    /// The certificates, in the order of the file.
     pub certificates: Vec<CertificateDer<'static>>,
-    /// The private key, if there is one.
+    /// The private key, if the file has one.
     pub key: Option<PrivateKey>,
 }
 
@@ -65,7 +65,7 @@ impl CertificateFile {
         }
     }
 
-    /// The certificate with its key and chain.
+    /// Returns the file's certificate with its private key and its chain.
     pub fn into_certificate(self) -> Result<KeyedCertificate, CertificateError> {
         if self.certificates.is_empty() {
             return Err(CertificateError::NoCertificate);
@@ -75,7 +75,7 @@ impl CertificateFile {
         KeyedCertificate::new(chain, key)
     }
 
-    /// The private key alone.
+    /// Returns the file's private key alone.
     pub fn into_key(self) -> Result<PrivateKey, CertificateError> {
         self.key.ok_or(CertificateError::NoKey)
     }

@@ -26,7 +26,8 @@ pub struct PrivateKey {
 }
 
 impl PrivateKey {
-    /// From DER: PKCS#8, or the older formats of RSA (PKCS#1) and ECDSA (SEC 1) keys.
+    /// Reads a private key from DER: PKCS#8, or the older formats of RSA (PKCS#1) and ECDSA (SEC 1)
+    /// keys.
     pub fn from_der(der: &[u8]) -> Result<Self, CertificateError> {
         let curves = [
             &ECDSA_P256_SHA256_ASN1_SIGNING,
@@ -67,23 +68,23 @@ impl PrivateKey {
         })
     }
 
-    /// PKCS#8, PEM.
+    /// Returns the private key as PKCS#8 in PEM.
     pub fn to_pem(&self) -> Secret {
         let pem = Zeroizing::new(pem::pem("PRIVATE KEY", &self.pkcs8));
         Secret::from(pem.as_bytes().to_vec())
     }
 
-    /// PKCS#8, DER.
+    /// Returns the private key as PKCS#8 in DER.
     pub fn pkcs8(&self) -> &[u8] {
         &self.pkcs8
     }
 
-    /// For rustls.
+    /// Returns the private key in the form that rustls takes.
     pub fn to_rustls(&self) -> PrivateKeyDer<'static> {
         PrivatePkcs8KeyDer::from(self.pkcs8.to_vec()).into()
     }
 
-    /// The public key as SubjectPublicKeyInfo, DER.
+    /// Returns the public key as SubjectPublicKeyInfo in DER.
     pub fn public_key(&self) -> &[u8] {
         &self.public_key
     }

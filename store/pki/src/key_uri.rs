@@ -19,12 +19,12 @@ pub struct KeyUri {
 }
 
 impl KeyUri {
-    /// The label of the token.
+    /// Returns the label of the token that holds the key, if the address has one.
     pub fn token(&self) -> Option<&str> {
         self.token.as_deref()
     }
 
-    /// Whether a token with these properties is meant.
+    /// Whether the address selects a token with these properties.
     pub fn matches_token(
         &self,
         label: &str,
@@ -37,12 +37,12 @@ impl KeyUri {
         pairs.all(|(wanted, found)| wanted.as_ref().is_none_or(|wanted| wanted == found))
     }
 
-    /// The label of the key.
+    /// Returns the label of the key, if the address has one.
     pub fn object(&self) -> Option<&str> {
         self.object.as_deref()
     }
 
-    /// The identifier of the key.
+    /// Returns the identifier of the key, if the address has one.
     pub fn id(&self) -> Option<&[u8]> {
         self.id.as_deref()
     }

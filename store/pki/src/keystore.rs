@@ -40,7 +40,8 @@ pub fn write(
     write_all(&[(alias, certificate)], password, Encryption::Aes)
 }
 
-/// Like [`write()`], for several certificates with different aliases.
+/// Writes several certificates with different aliases, their chains and their private keys as one PKCS#12
+/// file.
 ///
 /// ```
 /// use holdfast_client::certificates::{CertificateError, KeyedCertificate, keystore::{self, Encryption}};

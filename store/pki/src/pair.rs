@@ -10,7 +10,8 @@ pub struct KeyedCertificate {
 }
 
 impl KeyedCertificate {
-    /// Refuses a key that does not belong to the chain's first certificate.
+    /// Combines a chain with its private key. Refuses a key that does not belong to the chain's
+    /// first certificate.
     pub fn new(chain: CertificateChain, key: PrivateKey) -> Result<Self, CertificateError> {
         if chain.info().public_key == key.public_key() {
             Ok(Self { chain, key })
@@ -21,7 +22,8 @@ impl KeyedCertificate {
         }
     }
 
-    /// From the values of the keys `certificate` and `key`.
+    /// Reads a chain and its private key from PEM, as the cluster stores them in the keys
+    /// `certificate` and `key`.
     pub fn from_pem(certificate: &[u8], key: &[u8]) -> Result<Self, CertificateError> {
         let key = super::CertificateFile::read(key, None)?.into_key()?;
         // Other CAs to trust follow that of a CA.
@@ -32,12 +34,12 @@ impl KeyedCertificate {
         Self::new(chain, key)
     }
 
-    /// The certificate and those that signed it.
+    /// Returns the certificate with those that signed it.
     pub fn chain(&self) -> &CertificateChain {
         &self.chain
     }
 
-    /// The private key.
+    /// Returns the private key of the certificate.
     pub fn key(&self) -> &PrivateKey {
         &self.key
     }

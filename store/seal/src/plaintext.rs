@@ -11,18 +11,19 @@ use zeroize::{Zeroize, Zeroizing};
 
 use crate::{SecretBytes, SecretType};
 
-/// The plaintext of a secret, or a value parsed from one. Each clone is wiped when dropped. Cannot be printed
-/// or serialized by accident: only [`Secret::expose`] gives access.
+/// The plaintext of a secret, or a value parsed from one. Each clone is wiped when dropped. A secret cannot
+/// be printed or serialized by accident: only [`Secret::expose`] and [`Secret::text`] give access.
 ///
 /// ```
 /// # use holdfast_seal::Secret;
-/// let password = Secret::from("hunter2".to_owned().into_bytes());
+/// let password = Secret::from("hunter2");
 /// assert_eq!(format!("{password:?}"), "Secret(..)");
-/// assert_eq!(password.text().unwrap(), "hunter2");
+/// assert_eq!(password.text(), Ok("hunter2"));
 /// ```
 ///
 /// ```compile_fail,E0277
-/// serde_json::to_string(&holdfast_seal::Secret::from("hunter2"));
+/// # use holdfast_seal::Secret;
+/// serde_json::to_string(&Secret::from("hunter2"));
 /// ```
 #[derive(Clone)]
 pub struct Secret<T: Zeroize = Vec<u8>>(Box<T>, SecretType);
@@ -31,21 +32,21 @@ pub struct Secret<T: Zeroize = Vec<u8>>(Box<T>, SecretType);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum SecretError {
-    /// It is not valid UTF-8.
+    /// The secret is not valid UTF-8.
     #[error("the secret is not UTF-8 text; read it as bytes, or write it again as text")]
     NotText,
-    /// It is not valid JSON, or has another structure.
+    /// The secret is not valid JSON, or has another structure than the requested type.
     #[error(
         "the secret is not JSON of the expected structure (line {line}, column {column}); write it \
              again in that structure"
     )]
     NotJson {
-        /// Starting with 1.
+        /// The line of the error, starting with 1.
         line: usize,
-        /// Starting with 1.
+        /// The column of the error, starting with 1.
         column: usize,
     },
-    /// Its text does not parse as the requested type.
+    /// The secret's text does not parse as the requested type.
     #[error(
         "the secret's text does not parse as the expected type; write it again with a valid value"
     )]
@@ -58,38 +59,51 @@ impl<T: Zeroize> Secret<T> {
         Self(Box::new(value), SecretType::Untyped)
     }
 
-    /// The value. Do not copy it: copies are not wiped.
+    /// Returns the secret value. Do not copy it, because copies are not wiped.
     pub fn expose(&self) -> &T {
         &self.0
     }
 }
 
 impl Secret {
-    /// Sets the type and keeps the bytes.
+    /// Sets the type of the secret, and keeps its bytes.
     #[must_use]
     pub fn with_type(mut self, secret_type: SecretType) -> Self {
         self.1 = secret_type;
         self
     }
 
-    /// How to read the bytes.
+    /// Returns the type that says how to read the secret's bytes.
     pub fn secret_type(&self) -> SecretType {
         self.1
     }
 
-    /// The bytes as text.
+    /// Returns the secret's bytes as text.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`SecretError::NotText`] if the bytes are not UTF-8.
     pub fn text(&self) -> Result<&str, SecretError> {
         std::str::from_utf8(&self.0).map_err(|_| SecretError::NotText)
     }
 
-    /// Parses the text, without surrounding whitespace, into a type such as a number.
+    /// Parses the secret's text, without surrounding whitespace, into a type such as a number.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`SecretError::NotText`] if the bytes are not UTF-8, and [`SecretError::NotParsed`] if the
+    /// type refuses the text.
     pub fn parse<T: FromStr + Zeroize>(&self) -> Result<Secret<T>, SecretError> {
         // The parser's error may quote its input.
         let parsed = self.text()?.trim().parse();
         parsed.map(Secret::new).map_err(|_| SecretError::NotParsed)
     }
 
-    /// Parses JSON. Strings with escapes pass through a buffer of the parser that is not wiped.
+    /// Parses the secret as JSON. Strings with escapes pass through a buffer of the parser that is not wiped.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`SecretError::NotJson`] if the secret is not JSON, or does not fit the type.
     pub fn json<T: DeserializeOwned + Zeroize>(&self) -> Result<Secret<T>, SecretError> {
         serde_json::from_slice(&self.0)
             .map(Secret::new)

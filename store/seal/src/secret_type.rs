@@ -32,7 +32,7 @@ pub enum SecretType {
 }
 
 impl SecretType {
-    /// The name on the command line and in JSON.
+    /// Returns the name of the type on the command line and in JSON.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Untyped => "untyped",

@@ -6,11 +6,11 @@ use std::{fmt, io, str::FromStr};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum EnvDialect {
-    /// Shells: `. ./file`.
+    /// A shell, which reads the file with `. ./file`.
     Sh,
-    /// systemd: `EnvironmentFile=`.
+    /// systemd, which reads the file with `EnvironmentFile=`.
     Systemd,
-    /// Docker and Podman: `--env-file`, which knows no quotes.
+    /// Docker and Podman, which read the file with `--env-file` and know no quotes.
     Docker,
     /// Libraries such as dotenv for Node.js and Python, and `node --env-file`.
     Dotenv,
@@ -27,10 +27,10 @@ struct Unquotable {
 }
 
 impl EnvDialect {
-    /// All dialects.
+    /// All dialects of `.env` files.
     pub const ALL: [Self; 4] = [Self::Sh, Self::Systemd, Self::Docker, Self::Dotenv];
 
-    /// The name in settings.
+    /// Returns the name of the dialect in settings.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Sh => "sh",
@@ -40,9 +40,9 @@ impl EnvDialect {
         }
     }
 
-    /// Writes the value of a variable for these programs; the error says why they cannot read it. `None` writes what all of
-    /// them read identically, except Docker if quotes are necessary; without such a form, it is written for shells and
-    /// systemd.
+    /// Writes the value of a variable for the programs of a dialect; the error says why they cannot read it. `None` writes
+    /// what all of them read identically, except Docker if quotes are necessary; without such a form, the value is written
+    /// for shells and systemd.
     pub fn write(dialect: Option<Self>, text: &str, out: &mut impl io::Write) -> io::Result<()> {
         if let Some(dialect) = dialect {
             dialect.check(text).map_err(io::Error::other)?;
@@ -110,7 +110,7 @@ impl fmt::Display for EnvDialect {
     }
 }
 
-/// The error for an unknown dialect.
+/// The error for an unknown name of an [`EnvDialect`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is not a dialect of env files; use sh, systemd, docker or dotenv")]
 pub struct UnknownDialect(String);

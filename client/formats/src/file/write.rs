@@ -12,13 +12,13 @@ use crate::{
     ini, json, limits, marker, pairs, plain, plain_text, properties, reg, toml, tree, yaml,
 };
 
-/// A file that was written.
+/// The result of [`SettingsFile::write`].
 #[derive(Clone, Default)]
 #[non_exhaustive]
 pub struct WrittenFile {
-    /// The content.
+    /// The content of the file.
     pub bytes: Vec<u8>,
-    /// What other programs, or an import, read differently.
+    /// The warnings about what other programs, or an import, read differently.
     pub warnings: Vec<FileWarning>,
 }
 

@@ -14,7 +14,7 @@ use crate::{
     transport::attempt::Attempt,
 };
 
-/// Operations on certificates. Created by [`Client::certificates`].
+/// Issues, imports and reads the certificates of services. Created by [`Client::certificates`].
 ///
 /// ```no_run
 /// use holdfast_client::{Client, certificates::{CertificateName, IssueCertificate}};
@@ -41,17 +41,17 @@ pub struct CertificatesClient {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct StoredCertificate {
-    /// Its name.
+    /// The name of the certificate.
     pub name: CertificateName,
-    /// Purpose, source and names; an error if someone changed them to something else.
+    /// The purpose, the source and the names of the certificate; an error if the stored settings cannot be read.
     pub settings: Result<CertificateSettings, CertificateError>,
-    /// The certificate; `None` while the first signing request is pending.
+    /// The certificate with its chain; `None` while the first signing request is pending.
     pub chain: Option<Result<CertificateChain, CertificateError>>,
-    /// The certificate as it is stored, PEM. For a CA, others that clients should trust follow it.
+    /// The certificate as it is stored, in PEM. For a CA, the other CAs that clients should trust follow it.
     pub pem: Option<String>,
     /// Where the private key is, if a security module has it.
     pub key_uri: Option<String>,
-    /// A pending signing request, PEM.
+    /// The pending signing request, in PEM.
     pub signing_request: Option<String>,
     /// Why the last renewal failed.
     pub problem: Option<String>,
@@ -59,11 +59,11 @@ pub struct StoredCertificate {
     pub next: Option<CertificateChain>,
     /// Older versions that are kept for decryption.
     pub previous: Vec<CertificateChain>,
-    /// The revision of its newest change.
+    /// The revision of the certificate's newest change.
     pub modified: Revision,
-    /// Who made that change: `client/NAME` or `node/NAME`.
+    /// Who made the newest change: `client/NAME` or `node/NAME`.
     pub author: String,
-    /// When, in cluster time.
+    /// When the newest change was made, in cluster time.
     pub at: Timestamp,
 }
 
@@ -71,7 +71,7 @@ pub struct StoredCertificate {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct CertificateWritten {
-    /// The new revision.
+    /// The revision that the write has created.
     pub revision: Revision,
     /// The certificate and its chain, PEM; `None` after a signing request.
     pub certificate: Option<String>,
@@ -84,7 +84,7 @@ pub struct CertificateWritten {
 }
 
 impl Client {
-    /// Operations on certificates.
+    /// Returns the client that issues, imports and reads the certificates of services.
     pub fn certificates(&self) -> CertificatesClient {
         CertificatesClient {
             client: self.clone(),
@@ -102,7 +102,33 @@ impl CertificatesClient {
         self
     }
 
-    /// Stores a certificate with its private key. Without a purpose it keeps the present one.
+    /// Stores a certificate from elsewhere with its private key, as the new version under a name.
+    ///
+    /// Without a `purpose`, the certificate keeps its present one. The caller needs the rule `write:certificates/NAME/`.
+    /// Show the [warnings](CertificateWritten::warnings) of the result to whoever imports the certificate.
+    ///
+    /// # Errors
+    ///
+    /// * [`WriteError::Refused`] if the cluster does not accept the certificate, for example an expired one for TLS. The
+    ///   reason is [`Reason::Destroyed`] if a retired private key would encrypt again.
+    /// * [`WriteError::Denied`], [`WriteError::Unauthorized`] or [`WriteError::Unreachable`] if the cluster cannot be
+    ///   written.
+    /// * [`WriteError::Unknown`] if no response arrives in time. Only then may the certificate have been stored.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_client::certificates::KeyedCertificate;
+    ///
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let (chain, key) = (std::fs::read("web.crt")?, std::fs::read("web.key")?);
+    /// let certificate = KeyedCertificate::from_pem(&chain, &key)?;
+    /// let written = client.certificates().import(&"web".parse()?, &certificate, None, "new CA").await?;
+    /// for warning in written.warnings {
+    ///     eprintln!("{warning}");
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub async fn import(
         &self,
         name: &CertificateName,
@@ -118,6 +144,11 @@ impl CertificatesClient {
     }
 
     /// Stores the answer to a signing request, or a new certificate for the present private key.
+    ///
+    /// # Errors
+    ///
+    /// Returns the errors of [`import`](Self::import). The cluster also refuses a certificate for a private key that it
+    /// does not have.
     pub async fn complete(
         &self,
         name: &CertificateName,
@@ -145,8 +176,8 @@ impl CertificatesClient {
         self.send_import(request).await
     }
 
-    /// Stores CAs that services trust, without a private key. For a CA with a key, they replace the others that are
-    /// trusted besides it.
+    /// Stores CAs that services trust, without a private key. If the name belongs to a CA with a key, they replace the
+    /// other CAs that are trusted besides that one.
     pub async fn import_trusted(
         &self,
         name: &CertificateName,
@@ -196,7 +227,12 @@ impl CertificatesClient {
         })
     }
 
-    /// All certificates, by name.
+    /// Returns all certificates without their private keys, ordered by name.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`ReadError::Denied`] without the rule `read:certificates/`, and [`ReadError::Unreachable`] if no majority
+    /// answers.
     pub async fn list(&self) -> Result<Vec<StoredCertificate>, ReadError> {
         self.list_below(CertificateName::PREFIX.as_bytes()).await
     }
@@ -214,7 +250,23 @@ impl CertificatesClient {
         Ok(found)
     }
 
-    /// One certificate; `None` if it does not exist.
+    /// Returns a certificate without its private key, or `None` if it does not exist.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`ReadError::Denied`] without the rule `read:certificates/NAME/`, and [`ReadError::Unreachable`] if no
+    /// majority answers.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let stored = client.certificates().get(&"web".parse()?).await?;
+    /// if let Some(chain) = stored.and_then(|stored| stored.chain) {
+    ///     println!("valid until {:?}", chain?.info().not_after);
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub async fn get(
         &self,
         name: &CertificateName,
@@ -226,7 +278,16 @@ impl CertificatesClient {
         Ok(StoredCertificate::of(&page.entries))
     }
 
-    /// A certificate with its private key. The servers record this in the audit log.
+    /// Returns a certificate with its private key, or `None` if it does not exist. The audit log records the call with
+    /// `reason`.
+    ///
+    /// A service that uses rustls takes [`Client::tls_certificate`] instead, which follows renewals.
+    ///
+    /// # Errors
+    ///
+    /// * [`ReadError::Denied`] without the rule `read,reveal:certificates/NAME/`.
+    /// * [`ReadError::Refused`] if the cluster has no usable private key for the certificate.
+    /// * [`ReadError::Unreachable`] if no server answers.
     pub async fn reveal(
         &self,
         name: &CertificateName,

@@ -54,13 +54,13 @@ pub struct CertificateDecryptor {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum DecryptionError {
-    /// The data or the certificate.
+    /// The data or the certificate does not allow the encryption or decryption.
     #[error(transparent)]
     Envelope(#[from] EnvelopeError),
     /// The certificate could not be read from the cluster.
     #[error("the certificate could not be read: {0}")]
     Read(#[from] ReadError),
-    /// There is no such certificate.
+    /// The cluster has no certificate with this name.
     #[error("there is no certificate {0}; issue or import one with the purpose encryption")]
     Missing(CertificateName),
     /// During an outage, the cache folder could not note the version, or the embedded replica has ended, so nothing was encrypted.
@@ -69,8 +69,23 @@ pub enum DecryptionError {
 }
 
 impl CertificatesClient {
-    /// Decrypts data with all versions of a certificate. The service needs a role with the rule
-    /// `read,reveal:certificates/NAME/`; the audit log records each private key that is read, with the reason.
+    /// Prepares to decrypt data with all versions of a certificate. Nothing is read before `open`.
+    ///
+    /// The service needs a role with the rule `read,reveal:certificates/NAME/`. The audit log records each private key that is
+    /// read, with `reason`.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let decryptor = client
+    ///     .certificates()
+    ///     .decryptor("mail".parse()?, "read mail")
+    ///     .cache("/var/lib/mail/keys")
+    ///     .open()
+    ///     .await?;
+    /// # Ok(()) }
+    /// ```
     pub fn decryptor(
         &self,
         name: CertificateName,
@@ -83,7 +98,15 @@ impl CertificatesClient {
 }
 
 impl CertificateLoader<CertificateDecryptor> {
-    /// Loads the private keys. Fails if the cluster has no usable ones and the cache neither.
+    /// Loads the private keys of all versions of the certificate, and follows its renewals. [`CertificatesClient::decryptor`]
+    /// has an example.
+    ///
+    /// # Errors
+    ///
+    /// * [`CertificateLoadError::Missing`] if the cluster has no such certificate, and the cache has no version of it.
+    /// * [`CertificateLoadError::Unusable`] if a version or its key cannot be read, and the cache has no usable ones.
+    /// * [`CertificateLoadError::Denied`] if the cluster denies access.
+    /// * [`CertificateLoadError::Read`] if neither a server nor the cache delivers the keys.
     pub async fn open(self) -> Result<CertificateDecryptor, CertificateLoadError> {
         self.load().await
     }
@@ -133,13 +156,37 @@ impl CertificateLoader<CertificateDecryptor> {
 }
 
 impl CertificateDecryptor {
-    /// Decrypts data with the version with which it was encrypted, also an expired one. Fails once the cluster has denied the
-    /// certificate to this identity.
+    /// Decrypts an envelope with the version of the certificate for which it was encrypted, also an expired one.
+    ///
+    /// The call also accepts data that is [not authenticated](super::envelope#limits). For authenticated data, use
+    /// [`open_authenticated`](Self::open_authenticated).
+    ///
+    /// # Errors
+    ///
+    /// * [`DecryptionError::Envelope`] with the errors of [`envelope::open`], such as [`EnvelopeError::NoRecipient`] if no
+    ///   version fits.
+    /// * [`DecryptionError::Read`] once the cluster has denied the certificate to this identity, or if no known version fits
+    ///   and no majority answers.
     pub async fn open(&self, envelope: &[u8]) -> Result<Secret, DecryptionError> {
         self.open_if(Accepted::All, envelope).await
     }
 
-    /// Like [`open`](Self::open), but refuses data that someone could have changed; see [`envelope::open_authenticated`].
+    /// Decrypts an authenticated envelope with the version of the certificate for which it was encrypted. It refuses data that
+    /// someone could have changed; see [`envelope::open_authenticated`].
+    ///
+    /// # Errors
+    ///
+    /// Returns the errors of [`open`](Self::open). [`DecryptionError::Envelope`] holds [`EnvelopeError::Damaged`] if the data
+    /// was changed, and [`EnvelopeError::NotAuthenticated`] if the envelope does not use AES-GCM.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(decryptor: holdfast_client::certificates::CertificateDecryptor) -> Result<(), Box<dyn std::error::Error>> {
+    /// let letter = decryptor.open_authenticated(&std::fs::read("letter.p7m")?).await?;
+    /// let text: &str = letter.text()?;
+    /// # Ok(()) }
+    /// ```
     pub async fn open_authenticated(&self, envelope: &[u8]) -> Result<Secret, DecryptionError> {
         self.open_if(Accepted::Authenticated, envelope).await
     }

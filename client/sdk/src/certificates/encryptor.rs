@@ -41,8 +41,15 @@ pub struct CertificateEncryptor {
 }
 
 impl CertificatesClient {
-    /// Reads the version in use once, for a program that ends soon. A service uses [`live_encryptor`](Self::live_encryptor).
-    /// Both refuse a certificate whose private key [the next renewal drops](EnvelopeError::KeyNotKept).
+    /// Returns an encryptor for the version of a certificate that is in use now, for a program that ends soon. A service uses
+    /// [`live_encryptor`](Self::live_encryptor), which follows renewals.
+    ///
+    /// # Errors
+    ///
+    /// * [`DecryptionError::Missing`] if there is no such certificate.
+    /// * [`DecryptionError::Envelope`] if the certificate has expired, is not for encryption, or has a private key that
+    ///   [the next renewal drops](EnvelopeError::KeyNotKept).
+    /// * [`DecryptionError::Read`] if no majority answers, or if access is denied.
     pub async fn encryptor(&self, name: &CertificateName) -> Result<Encryptor, DecryptionError> {
         let found = self.get(name).await?;
         if let Some(Ok(settings)) = found.as_ref().map(|found| &found.settings) {
@@ -53,8 +60,22 @@ impl CertificatesClient {
         Ok(Encryptor::new(chain.map_err(EnvelopeError::from)?)?)
     }
 
-    /// Encrypts data with a certificate, and follows its renewals. The service needs a role with the rule
-    /// `read:certificates/NAME/`, and no access to the private key.
+    /// Prepares to encrypt data with a certificate, and to follow its renewals. Nothing is read before `open`.
+    ///
+    /// The service needs a role with the rule `read:certificates/NAME/`, and no access to the private key.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let encryptor = client
+    ///     .certificates()
+    ///     .live_encryptor("mail".parse()?)
+    ///     .cache("/var/lib/mail/keys")
+    ///     .open()
+    ///     .await?;
+    /// # Ok(()) }
+    /// ```
     pub fn live_encryptor(&self, name: CertificateName) -> CertificateLoader<CertificateEncryptor> {
         // Not the prefix of a decryptor, so that each has its own cache and its own report.
         let prefix = name.key(CertificatePart::Certificate).to_string();
@@ -63,8 +84,19 @@ impl CertificatesClient {
 }
 
 impl CertificateLoader<CertificateEncryptor> {
-    /// Loads the certificate. Fails if it is missing or not for encryption, or if neither a server nor the cache has it.
-    /// If the cluster has lost a certificate that the cache has had, only encryption fails.
+    /// Loads the certificate for encryption, and follows its renewals. [`CertificatesClient::live_encryptor`] has an example.
+    ///
+    /// The call succeeds if the certificate has expired, or if the cluster has lost a certificate that the cache has had. Only
+    /// encryption fails then.
+    ///
+    /// # Errors
+    ///
+    /// * [`CertificateLoadError::Missing`] if the cluster has no such certificate.
+    /// * [`CertificateLoadError::NotForEncryption`] if its key or usage does not allow encryption, or if the next renewal drops
+    ///   its private key.
+    /// * [`CertificateLoadError::Unusable`] if the certificate cannot be read.
+    /// * [`CertificateLoadError::Denied`] if the cluster denies access.
+    /// * [`CertificateLoadError::Read`] if neither a server nor the cache delivers the certificate.
     pub async fn open(self) -> Result<CertificateEncryptor, CertificateLoadError> {
         self.load().await
     }
@@ -119,13 +151,36 @@ impl CertificateLoader<CertificateEncryptor> {
 }
 
 impl CertificateEncryptor {
-    /// Encrypts data. Fails if the certificate has expired, was destroyed, is denied to this identity, or has become one
-    /// whose private key the next renewal drops.
+    /// Encrypts data with the certificate, as an envelope that .NET also reads. The envelope is
+    /// [not authenticated](super::envelope#limits), so prefer [`seal_authenticated`](Self::seal_authenticated).
+    ///
+    /// # Errors
+    ///
+    /// Returns the errors of [`seal_authenticated`](Self::seal_authenticated).
     pub async fn seal(&self, plaintext: &[u8]) -> Result<Vec<u8>, DecryptionError> {
         Ok(self.current().await?.seal(plaintext)?)
     }
 
-    /// Like [`seal`](Self::seal), so that every change of the data is noticed; see [`Encryptor::seal_authenticated`].
+    /// Encrypts data with the certificate and AES-256-GCM, so that every change of the envelope is noticed. Returns DER, which
+    /// [`CertificateDecryptor::open_authenticated`](super::CertificateDecryptor::open_authenticated) reads.
+    ///
+    /// # Errors
+    ///
+    /// * [`DecryptionError::Envelope`] if the data exceeds 1 GiB, if the certificate has expired, or if it has become one whose
+    ///   private key the next renewal drops.
+    /// * [`DecryptionError::Missing`] if the certificate was destroyed or lost.
+    /// * [`DecryptionError::Read`] if the cluster denies the certificate to this identity.
+    /// * [`DecryptionError::NotMarked`] if the cache cannot note the use of the version during an outage, or if the embedded
+    ///   replica has ended.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(encryptor: holdfast_client::certificates::CertificateEncryptor) -> Result<(), Box<dyn std::error::Error>> {
+    /// let envelope = encryptor.seal_authenticated(b"Dear customer").await?;
+    /// std::fs::write("letter.p7m", envelope)?;
+    /// # Ok(()) }
+    /// ```
     pub async fn seal_authenticated(&self, plaintext: &[u8]) -> Result<Vec<u8>, DecryptionError> {
         Ok(self.current().await?.seal_authenticated(plaintext)?)
     }

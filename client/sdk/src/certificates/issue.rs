@@ -19,22 +19,46 @@ use crate::{
 /// What the cluster issues or requests a certificate for. Fields that are not set stay as they were.
 #[derive(Clone, Debug, Default)]
 pub struct IssueCertificate {
-    /// What it is for.
+    /// What the certificate is for.
     pub purpose: Option<CertificatePurpose>,
-    /// DNS names and IP addresses.
+    /// The DNS names and IP addresses for which the certificate is valid.
     pub names: Vec<String>,
-    /// How long it is valid; 90 days by default. Another CA decides for itself.
+    /// How long the certificate is valid: 10 seconds to 825 days, and 90 days by default. Another CA decides for itself.
     pub valid: Option<Duration>,
     /// The algorithm of the private key.
     pub algorithm: Option<KeyAlgorithm>,
-    /// For signing requests: the command on the nodes that obtains the certificate; empty: none.
+    /// The command on the nodes that obtains the certificate for a signing request. An empty text removes the command.
     pub issuer: Option<String>,
     /// A comment for the history.
     pub note: String,
 }
 
 impl CertificatesClient {
-    /// Issues a certificate with the cluster's service CA. The cluster renews it.
+    /// Issues a certificate with the cluster's service CA, as the new version under a name. The cluster generates the private
+    /// key, and renews the certificate from then on.
+    ///
+    /// The caller needs the rules `write:certificates/NAME/` and `write:certificates/service-ca/`. The call may take two
+    /// minutes, because the search for an RSA key takes a random time.
+    ///
+    /// # Errors
+    ///
+    /// * [`WriteError::Refused`] if the request is not valid, for example without names for TLS.
+    /// * [`WriteError::Denied`], [`WriteError::Unauthorized`] or [`WriteError::Unreachable`] if the cluster cannot be written.
+    /// * [`WriteError::Unknown`] if no response arrives in time. Only then may the certificate have been issued.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_client::certificates::IssueCertificate;
+    ///
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let request = IssueCertificate {
+    ///     names: vec!["shop.example.org".into(), "10.0.0.7".into()],
+    ///     ..IssueCertificate::default()
+    /// };
+    /// client.certificates().issue(&"web".parse()?, request).await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn issue(
         &self,
         name: &CertificateName,
@@ -44,7 +68,12 @@ impl CertificatesClient {
             .await
     }
 
-    /// Like [`issue`](Self::issue), with a subject and usages. Empty fields stay as they were.
+    /// Issues a certificate with a subject and usages from the cluster's service CA. Empty fields of `profile` stay as they
+    /// were.
+    ///
+    /// # Errors
+    ///
+    /// Returns the errors of [`issue`](Self::issue), and [`WriteError::Invalid`] if a node runs a release without profiles.
     pub async fn issue_with(
         &self,
         name: &CertificateName,
@@ -59,7 +88,12 @@ impl CertificatesClient {
         self.write(call, request, rpc).await
     }
 
-    /// Like [`issue_with`](Self::issue_with), but refused if the certificate exists. Nodes of earlier releases replace it.
+    /// Issues a certificate under a name that is not taken yet.
+    ///
+    /// # Errors
+    ///
+    /// Returns the errors of [`issue_with`](Self::issue_with), and [`WriteError::Refused`] if the certificate exists. Nodes of
+    /// earlier releases replace it instead.
     pub async fn create(
         &self,
         name: &CertificateName,
@@ -77,7 +111,28 @@ impl CertificatesClient {
         self.write(call, request, rpc).await
     }
 
-    /// Issues a certificate unless one has this name, like [`crate::Client::put_if_absent`]. The creation may take two minutes.
+    /// Issues a certificate unless one has this name, and returns whether this call has issued it.
+    ///
+    /// A program can call it at each start: if the node that answers already has the certificate, the call needs no majority.
+    /// The creation may take two minutes.
+    ///
+    /// # Errors
+    ///
+    /// Returns the errors of [`issue`](Self::issue).
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_client::certificates::{CertificatePurpose, IssueCertificate};
+    ///
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let request = IssueCertificate {
+    ///     purpose: Some(CertificatePurpose::Encryption),
+    ///     ..IssueCertificate::default()
+    /// };
+    /// client.certificates().create_if_absent(&"mail".parse()?, request).await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn create_if_absent(
         &self,
         name: &CertificateName,
@@ -93,6 +148,25 @@ impl CertificatesClient {
 
     /// Creates a private key and a signing request for another CA. [`complete`](Self::complete) stores the answer. While a
     /// request is pending, the new one is for the same key.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same kinds of errors as [`issue`](Self::issue).
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_client::certificates::IssueCertificate;
+    ///
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let request = IssueCertificate {
+    ///     names: vec!["shop.example.org".into()],
+    ///     ..IssueCertificate::default()
+    /// };
+    /// let written = client.certificates().request(&"web".parse()?, request).await?;
+    /// std::fs::write("web.csr", written.signing_request.ok_or("there is no request")?)?;
+    /// # Ok(()) }
+    /// ```
     pub async fn request(
         &self,
         name: &CertificateName,
@@ -102,7 +176,8 @@ impl CertificatesClient {
             .await
     }
 
-    /// Like [`request`](Self::request), with a subject and usages. Empty fields stay as they were.
+    /// Creates a private key and a [signing request](Self::request) with a subject and usages. Empty fields of `profile` stay
+    /// as they were.
     pub async fn request_with(
         &self,
         name: &CertificateName,

@@ -8,8 +8,8 @@ use super::{
 };
 use crate::{Client, Secret, StartPolicy};
 
-/// Settings of a [`TlsCertificate`](super::TlsCertificate), of [`TrustedRoots`](super::TrustedRoots), of a
-/// `CertificateEncryptor` or of a `CertificateDecryptor`.
+/// The options for opening a [`TlsCertificate`](super::TlsCertificate),
+/// [`TrustedRoots`](super::TrustedRoots), a `CertificateEncryptor` or a `CertificateDecryptor`.
 #[must_use = "nothing is read before `open`"]
 pub struct CertificateLoader<T> {
     pub(super) source: LiveSource,
@@ -62,9 +62,9 @@ impl<T> CertificateLoader<T> {
         }
     }
 
-    /// Keeps the last usable version in a folder on this host, so that the service can start while
-    /// all servers are down. It is encrypted with a key derived from the client's private key.
-    /// Create the client with [`Client::lazy`], which needs no server either.
+    /// Keeps the last usable version of the certificate in a folder on this host, so that the service can
+    /// start while all servers are down. The cache is encrypted with a key derived from the client's private
+    /// key. Create the client with [`Client::lazy`], which needs no server either.
     ///
     /// Without this call, the client of an embedded replica uses the replica's folder.
     pub fn cache(mut self, folder: impl Into<PathBuf>) -> Self {
@@ -87,7 +87,7 @@ impl<T> CertificateLoader<T> {
         self
     }
 
-    /// Disables reports to the cluster, which `kvctl certificate status` shows.
+    /// Disables the reports that tell the cluster which version of the certificate this process uses.
     pub fn without_reports(mut self) -> Self {
         self.source.reports = false;
         self

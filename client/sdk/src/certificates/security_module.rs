@@ -80,8 +80,8 @@ impl Pin {
 }
 
 impl SecurityModule {
-    /// Loads the library, such as `/usr/lib/softhsm/libsofthsm2.so`. Only libraries that you trust: it runs in this
-    /// process.
+    /// Loads the PKCS#11 library of a security module, such as `/usr/lib/softhsm/libsofthsm2.so`. Load only a
+    /// library that you trust, because it runs in this process.
     pub fn load(library: impl AsRef<Path>, pin: String) -> Result<Self, CertificateError> {
         let path = library.as_ref();
         let library = Pkcs11::new(path).map_err(|error| {

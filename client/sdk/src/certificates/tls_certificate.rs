@@ -34,14 +34,16 @@ use crate::{CacheStatus, Client, config::mirror::MirrorSnapshot};
 /// ```no_run
 /// use std::sync::Arc;
 ///
+/// use holdfast_client::rustls::{ServerConfig, crypto::aws_lc_rs};
+///
 /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
 /// let certificate = client
 ///     .tls_certificate("web".parse()?)
 ///     .cache("/var/lib/web/certificate")
 ///     .open()
 ///     .await?;
-/// let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-/// let server = rustls::ServerConfig::builder_with_provider(provider)
+/// let provider = Arc::new(aws_lc_rs::default_provider());
+/// let server = ServerConfig::builder_with_provider(provider)
 ///     .with_safe_default_protocol_versions()?
 ///     .with_no_client_auth()
 ///     .with_cert_resolver(Arc::new(certificate));
@@ -54,22 +56,40 @@ pub struct TlsCertificate(Arc<Live<Arc<CertifiedKey>>>);
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TlsCertificateStatus {
-    /// The certificate in use, with its fingerprint and expiry.
+    /// The details of the certificate in use, such as its fingerprint and expiry.
     pub certificate: CertificateInfo,
-    /// The revision that wrote it.
+    /// The revision that wrote the certificate in use.
     pub revision: Revision,
     /// Why a newer version is not used, why the cluster cannot be followed, or that the certificate
     /// has expired.
     pub problem: Option<String>,
-    /// Upper bound of the time since the newest version was known; `Duration::MAX`: not known.
+    /// An upper bound of the time since the newest version was known; `Duration::MAX` if that is not known.
     pub age: Duration,
-    /// The cache, if there is one.
+    /// The state of the certificate's cache, if there is one.
     pub cache: Option<CacheStatus>,
 }
 
 impl Client {
-    /// Loads a certificate with its private key for rustls and follows its renewals. The service
-    /// needs a role with the rule `read,reveal:certificates/NAME/`.
+    /// Prepares to load a certificate with its private key for rustls, and to follow its renewals. Nothing is read before
+    /// `open`.
+    ///
+    /// The service needs a role with the rule `read,reveal:certificates/NAME/`.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use std::sync::Arc;
+    ///
+    /// use holdfast_client::rustls::{ServerConfig, crypto::aws_lc_rs};
+    ///
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let certificate = client.tls_certificate("web".parse()?).open().await?;
+    /// let server = ServerConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
+    ///     .with_safe_default_protocol_versions()?
+    ///     .with_no_client_auth()
+    ///     .with_cert_resolver(Arc::new(certificate));
+    /// # Ok(()) }
+    /// ```
     pub fn tls_certificate(&self, name: CertificateName) -> CertificateLoader<TlsCertificate> {
         let prefix = name.prefix();
         let reason = format!("TLS with the certificate {name}");
@@ -79,7 +99,18 @@ impl Client {
 }
 
 impl CertificateLoader<TlsCertificate> {
-    /// Loads the certificate. Fails if the cluster has no usable version and the cache neither.
+    /// Loads the certificate with its private key, and follows its renewals. [`Client::tls_certificate`] has an example.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`CertificateLoadError::Denied`] if the cluster denies access. Unless a [cache](Self::cache) has a usable
+    /// version, it also returns:
+    ///
+    /// * [`CertificateLoadError::Missing`] if the cluster has no such certificate.
+    /// * [`CertificateLoadError::Unusable`] if the certificate or its key cannot be used.
+    /// * [`CertificateLoadError::Read`] if no server delivers them.
+    ///
+    /// A cache folder that cannot be opened is a [`CertificateLoadError::Read`], too.
     pub async fn open(self) -> Result<TlsCertificate, CertificateLoadError> {
         self.load().await
     }
@@ -112,7 +143,19 @@ impl CertificateLoader<TlsCertificate> {
 }
 
 impl TlsCertificate {
-    /// The certificate in use, and what prevents a newer one.
+    /// Returns the certificate in use, and what prevents a newer one. The call asks no server.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # fn example(certificate: holdfast_client::certificates::TlsCertificate) {
+    /// let status = certificate.status();
+    /// println!("valid until {:?}", status.certificate.not_after);
+    /// if let Some(problem) = status.problem {
+    ///     eprintln!("{problem}");
+    /// }
+    /// # }
+    /// ```
     pub fn status(&self) -> TlsCertificateStatus {
         let status = self.0.status();
         let in_use = self.0.load();

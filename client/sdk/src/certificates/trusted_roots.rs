@@ -40,15 +40,17 @@ use crate::{CacheStatus, Client, config::mirror::MirrorSnapshot};
 /// ```no_run
 /// use std::sync::Arc;
 ///
+/// use holdfast_client::rustls::{ClientConfig, ServerConfig, crypto::aws_lc_rs};
+///
 /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
 /// let roots = Arc::new(client.trusted_roots("service-ca".parse()?).open().await?);
-/// let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-/// let connects = rustls::ClientConfig::builder_with_provider(provider.clone())
+/// let provider = Arc::new(aws_lc_rs::default_provider());
+/// let connects = ClientConfig::builder_with_provider(provider.clone())
 ///     .with_safe_default_protocol_versions()?
 ///     .dangerous()
 ///     .with_custom_certificate_verifier(roots.clone())
 ///     .with_no_client_auth();
-/// let serves = rustls::ServerConfig::builder_with_provider(provider)
+/// let serves = ServerConfig::builder_with_provider(provider)
 ///     .with_safe_default_protocol_versions()?
 ///     .with_client_cert_verifier(roots);
 /// # Ok(()) }
@@ -62,13 +64,14 @@ pub struct TrustedRoots(Arc<Live<Verifiers>>);
 pub struct TrustedRootsStatus {
     /// The trusted CA certificates.
     pub certificates: Vec<CertificateInfo>,
-    /// The revision that wrote them.
+    /// The revision that wrote the trusted certificates.
     pub revision: Revision,
-    /// Why newer ones are not used, or why the cluster cannot be followed.
+    /// Why newer CA certificates are not used, or why the cluster cannot be followed.
     pub problem: Option<String>,
-    /// Upper bound of the time since the newest ones were known; `Duration::MAX`: not known.
+    /// An upper bound of the time since the newest CA certificates were known; `Duration::MAX` if that is not
+    /// known.
     pub age: Duration,
-    /// The cache, if there is one.
+    /// The state of the roots' cache, if there is one.
     pub cache: Option<CacheStatus>,
 }
 
@@ -94,8 +97,27 @@ impl Verifiers {
 }
 
 impl Client {
-    /// Loads the CA certificates of a certificate for rustls and follows their changes. The service
-    /// needs a role with the rule `read:certificates/NAME/certificate`.
+    /// Prepares to load the CA certificates under a name for rustls, and to follow their changes. Nothing is
+    /// read before `open`.
+    ///
+    /// The service needs a role with the rule `read:certificates/NAME/certificate`.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use std::sync::Arc;
+    ///
+    /// use holdfast_client::rustls::{ClientConfig, crypto::aws_lc_rs};
+    ///
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let roots = client.trusted_roots("service-ca".parse()?).open().await?;
+    /// let tls = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
+    ///     .with_safe_default_protocol_versions()?
+    ///     .dangerous() // rustls' own verifier still checks each certificate
+    ///     .with_custom_certificate_verifier(Arc::new(roots))
+    ///     .with_no_client_auth();
+    /// # Ok(()) }
+    /// ```
     pub fn trusted_roots(&self, name: CertificateName) -> CertificateLoader<TrustedRoots> {
         // Not the private key of the CA.
         let prefix = name.key(CertificatePart::Certificate).to_string();
@@ -104,7 +126,18 @@ impl Client {
 }
 
 impl CertificateLoader<TrustedRoots> {
-    /// Loads the roots. Fails if the cluster has no usable ones and the cache neither.
+    /// Loads the trusted roots, and follows their changes. [`Client::trusted_roots`] has an example.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`CertificateLoadError::Denied`] if the cluster denies access. Unless a [cache](Self::cache) has
+    /// usable roots, it also returns:
+    ///
+    /// * [`CertificateLoadError::Missing`] if the cluster has no such certificate.
+    /// * [`CertificateLoadError::Unusable`] if a certificate cannot be read, or is not that of a CA.
+    /// * [`CertificateLoadError::Read`] if no server delivers the roots.
+    ///
+    /// A cache folder that cannot be opened is a [`CertificateLoadError::Read`], too.
     pub async fn open(self) -> Result<TrustedRoots, CertificateLoadError> {
         let live = Live::open(self.source, Arc::new(build)).await?;
         Ok(TrustedRoots(Arc::new(live)))
@@ -112,7 +145,7 @@ impl CertificateLoader<TrustedRoots> {
 }
 
 impl TrustedRoots {
-    /// The roots in use, and what prevents newer ones.
+    /// Returns the roots in use, and what prevents newer ones.
     pub fn status(&self) -> TrustedRootsStatus {
         let status = self.0.status();
         let in_use = self.0.load();
@@ -166,8 +199,8 @@ impl ServerCertVerifier for TrustedRoots {
 }
 
 impl ClientCertVerifier for TrustedRoots {
-    /// Empty, since a borrowed list cannot follow changes. Clients then offer the certificate that
-    /// they have.
+    /// Returns no subjects, since a borrowed list cannot follow changes. Clients then offer the certificate
+    /// that they have.
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         &[]
     }

@@ -8,19 +8,19 @@ use crate::{
     DeleteOptions, DestroyOptions, RangeOptions, Reason, WriteError, transport::attempt::Attempt,
 };
 
-/// A version of a certificate.
+/// Selects a version of a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum CertificateVersion {
-    /// The one whose [fingerprint](super::CertificateInfo::fingerprint) begins like this.
+    /// The version whose [fingerprint](super::CertificateInfo::fingerprint) begins with this text.
     Fingerprint(String),
-    /// The one that was in use at this revision.
+    /// The version that was in use at this revision.
     At(Revision),
 }
 
 impl CertificatesClient {
-    /// Uses an earlier version again, by default the one before the present one. The keys of all versions of an encryption
-    /// certificate stay.
+    /// Puts an earlier version of a certificate into use again, by default the one before the present one. The keys of all
+    /// versions of an encryption certificate stay.
     pub async fn rollback(
         &self,
         name: &CertificateName,
@@ -35,8 +35,8 @@ impl CertificatesClient {
         self.write(call, request, rpc).await
     }
 
-    /// Adds a version to the revocation list of the service CA, by default all that the history knows. If the one in use is
-    /// among them, a new one replaces it in the same revision.
+    /// Adds a version of a certificate to the revocation list of the service CA, by default all versions that the history
+    /// knows. If the version in use is among them, a new one replaces it in the same revision.
     pub async fn revoke(
         &self,
         name: &CertificateName,

@@ -53,19 +53,19 @@ pub(crate) use self::{
 pub use self::{replica::ReplicaCaches, state::SavedState, writer::CacheStatus};
 use crate::{Client, MirrorView, config::mirror::Secrets};
 
-/// The source of the initial state. The cache is never used if the cluster denies access.
+/// Where a service with a cache gets its initial state. The cache is never used if the cluster denies access.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum StartPolicy {
-    /// Only the servers.
+    /// Starts only with the state of a server, and never from the cache.
     ServerOnly,
-    /// The servers; if they do not respond in time, the cache, regardless of its age. If every node refuses the connection,
-    /// the cache is used at once.
+    /// Starts with the state of a server. If none responds in time, starts from the cache, regardless of its age. If every node
+    /// refuses the connection, the cache is used at once.
     ServerThenCache {
-        /// How long to wait for the servers. The time that this client has just waited in vain counts.
+        /// How long to wait for the servers. The time that this client has just waited in vain counts toward it.
         wait: Duration,
     },
-    /// The cache, if it was current recently enough; otherwise like [`StartPolicy::ServerOnly`].
+    /// Starts from the cache if it was current recently enough, and otherwise only with the state of a server.
     CacheThenServer {
         /// The maximum time since the cache was current.
         max_age: Duration,
@@ -87,46 +87,46 @@ pub enum CacheError {
     /// There is no cache yet.
     #[error("there is no cache yet: no state was ever received from a server")]
     Missing,
-    /// The file cannot be decrypted or decoded.
+    /// The cache file cannot be decrypted or decoded.
     #[error(
         "the cache {path} is invalid ({why}); it was not used, and the next accepted state \
          replaces it"
     )]
     Damaged {
-        /// The file.
+        /// The path of the cache file.
         path: PathBuf,
-        /// The reason.
+        /// What is wrong with the file.
         why: String,
     },
-    /// The file is older than the latest one.
+    /// The cache file is older than the latest one that was written.
     #[error(
         "the cache {path} has number {found}, but number {newest} was written: an older file was \
          restored. It was not used, and the next accepted state replaces it"
     )]
     RolledBack {
-        /// The file.
+        /// The path of the cache file.
         path: PathBuf,
-        /// Its serial number.
+        /// The serial number in the cache file.
         found: u64,
-        /// The latest serial number.
+        /// The serial number of the latest file that was written.
         newest: u64,
     },
-    /// The cache is older than the policy allows.
+    /// The cache is older than the [start policy](StartPolicy::CacheThenServer) allows.
     #[error("the cache {path} was last current {age:?} ago, more than the allowed {max_age:?}")]
     TooOld {
-        /// The file.
+        /// The path of the cache file.
         path: PathBuf,
-        /// The time since it was current.
+        /// The time since the cache was current.
         age: Duration,
-        /// The allowed maximum.
+        /// The greatest age that the start policy allows.
         max_age: Duration,
     },
-    /// The last word of the cluster was a denial.
+    /// The cluster denied access to the cached keys in its last answer.
     #[error(
         "the cluster has denied access to what the cache {path} contains; it is not used until a server allows it again"
     )]
     Denied {
-        /// The file.
+        /// The path of the cache file.
         path: PathBuf,
     },
     /// Another process uses the cache.
@@ -134,10 +134,10 @@ pub enum CacheError {
         "the cache {path} is in use by another process; unless that process is about to end, give each its own folder"
     )]
     InUse {
-        /// The file.
+        /// The path of the cache file.
         path: PathBuf,
     },
-    /// There is no encryption key.
+    /// There is no key with which to encrypt the cache.
     #[error(
         "this client has no private key to encrypt a cache with; provide one with `cache_with_key`"
     )]
@@ -148,12 +148,12 @@ pub enum CacheError {
          from a context that has `cluster` next to `agent`"
     )]
     NoCluster,
-    /// A file operation failed.
+    /// An operation on a file of the cache has failed.
     #[error("the cache {path} could not be {action}: {source}")]
     Io {
-        /// The file.
+        /// The path on which the operation has failed.
         path: PathBuf,
-        /// The operation.
+        /// The operation that has failed.
         action: &'static str,
         /// The system's error.
         source: io::Error,

@@ -11,7 +11,7 @@ use holdfast_model::setting::{Clash, Setting};
 
 use crate::{Client, ConfigError, MirrorView, Place};
 
-/// The keys below a prefix at one revision, with the overrides of a place. Secrets are left out.
+/// A source for figment: the keys below a prefix at one revision, with the overrides of a place. Secrets are left out.
 ///
 /// ```no_run
 /// use figment::{Figment, providers::Serialized};
@@ -30,8 +30,8 @@ pub struct ConfigProvider {
 }
 
 impl Client {
-    /// Reads the keys below a prefix once. A [`Config`](crate::Config) also follows their changes, and survives the loss of
-    /// all servers.
+    /// Reads the keys below a prefix once, as a source for figment. A [`Config`](crate::Config) also follows their changes,
+    /// and survives the loss of all servers.
     pub async fn figment(
         &self,
         prefix: impl Into<String>,

@@ -47,7 +47,7 @@ pub struct KeptMirror {
     cache: Arc<CacheTasks>,
 }
 
-/// Settings of a [`KeptMirror`]. Created by [`Client::kept_mirror`].
+/// The options for opening a [`KeptMirror`]. Created by [`Client::kept_mirror`].
 #[must_use = "nothing is read before `open`"]
 pub struct KeptMirrorBuilder {
     client: Client,
@@ -89,10 +89,22 @@ struct CacheTasks {
 }
 
 impl Client {
-    /// Creates a mirror of every key that starts with `prefix`, with a cache in a folder on this
-    /// host. The cache is encrypted with a key derived from this client's private key. The folder
-    /// has one file for each cluster and prefix, which only one [`KeptMirror`] or [`crate::Config`]
-    /// can write at a time. Create the client with [`Client::lazy`], which needs no server either.
+    /// Prepares a mirror of every key that starts with `prefix`, with a cache in a folder on this host. Nothing is read
+    /// before [`KeptMirrorBuilder::open`].
+    ///
+    /// The cache is encrypted with a key derived from this client's private key. The folder has one file for each cluster
+    /// and prefix, which only one [`KeptMirror`] or [`crate::Config`] can write at a time. Create the client with
+    /// [`Client::lazy`], which needs no server either.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let kept = client.kept_mirror("shop/", "/var/cache/shop").open().await?;
+    /// println!("{} keys", kept.mirror().read().len());
+    /// kept.until_kept().await; // before a short program ends
+    /// # Ok(()) }
+    /// ```
     pub fn kept_mirror(
         &self,
         prefix: impl Into<String>,
@@ -123,7 +135,7 @@ impl KeptMirrorBuilder {
         self
     }
 
-    /// How often to verify that the mirror is current, see [`MirrorOptions::check`].
+    /// Sets how often the mirror verifies that it is current. The default is 2 seconds; see [`MirrorOptions::check`].
     pub fn check_every(mut self, check: Duration) -> Self {
         self.options.check = check;
         self
@@ -161,8 +173,14 @@ impl KeptMirrorBuilder {
         self
     }
 
-    /// Opens the mirror with the state of the cluster or the cache, according to the policy, and
-    /// follows the cluster. Fails if there is neither.
+    /// Opens the mirror with the state of the cluster or the cache, as the [start policy](Self::start) says, and follows
+    /// the cluster. [`Client::kept_mirror`] has an example.
+    ///
+    /// # Errors
+    ///
+    /// * [`KeptMirrorError::Read`] if the cluster denies access, or if no server delivers the keys and there is no cache.
+    /// * [`KeptMirrorError::Offline`] if no server delivers the keys, and the existing cache cannot be used.
+    /// * [`KeptMirrorError::Cache`] if the cache cannot be opened, for example because another process uses it.
     pub async fn open(self) -> Result<KeptMirror, KeptMirrorError> {
         self.load().await
     }
@@ -252,8 +270,8 @@ impl KeptMirrorBuilder {
 }
 
 impl KeptMirror {
-    /// The mirror. Until a server has responded, its [`Mirror::origin`] is [`crate::Origin::Disk`],
-    /// and its age counts from when the cached state was last current.
+    /// Returns the mirror from which to read the keys. Until a server has responded, its [`Mirror::origin`] is
+    /// [`crate::Origin::Disk`], and its age counts from when the cached state was last current.
     pub fn mirror(&self) -> &Mirror {
         &self.mirror
     }

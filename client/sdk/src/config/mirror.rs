@@ -37,8 +37,8 @@ use crate::{
     transport::{node::Node, response_meta::ResponseMeta},
 };
 
-/// The keys with one prefix, in memory. Clones share the data; updates stop when the last one is
-/// dropped.
+/// A copy in memory of all keys with one prefix. [`Client::mirror`](crate::Client::mirror) creates one. Clones share the
+/// data; updates stop when the last clone is dropped.
 ///
 /// Reads are lock-free and need no server. A [`crate::Watch`] keeps the mirror up to date; while no
 /// server is reachable, it keeps its last state and catches up later.
@@ -75,23 +75,24 @@ pub struct Mirror {
 /// The result of reading a key from a mirror.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Mirrored {
-    /// The current version.
+    /// The version of the key that the mirror has.
     pub entry: Arc<Entry>,
     /// The mirror's revision.
     pub revision: u64,
-    /// [`Origin::Cache`], or [`Origin::Disk`] until a server has responded.
+    /// Where the entry comes from: [`Origin::Cache`], or [`Origin::Disk`] until a server has responded.
     pub origin: Origin,
-    /// Upper bound of the time since the mirror was current; `Duration::MAX`: not known.
+    /// An upper bound of the time since the mirror was current; `Duration::MAX` if that is not known.
     pub age: Duration,
 }
 
-/// A revealed secret from a mirror. Wiped when both the mirror and this value have dropped it.
+/// A revealed secret from a mirror. The plaintext is wiped when both the mirror and this value have dropped it.
 #[derive(Debug)]
 pub struct MirroredSecret {
     pub(crate) revealed: Arc<RevealedSecret>,
-    /// Whether it is the mirror's current version. If not, the current one is being revealed.
+    /// Whether the plaintext belongs to the mirror's current version of the key. If not, the current version is being
+    /// revealed.
     pub is_newest: bool,
-    /// Upper bound of the time since the mirror was current.
+    /// An upper bound of the time since the mirror was current.
     pub age: Duration,
 }
 
@@ -157,17 +158,29 @@ struct Shared {
 }
 
 impl Mirror {
-    /// Borrows the current view. Wait-free, takes a few nanoseconds.
+    /// Borrows the mirrored keys, all at one revision. The call is wait-free and takes a few nanoseconds.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # fn example(mirror: holdfast_client::Mirror) {
+    /// let view = mirror.read();
+    /// for entry in view.iter() {
+    ///     println!("{} at revision {}", entry.key, view.revision());
+    /// }
+    /// # }
+    /// ```
     pub fn read(&self) -> MirrorRead {
         MirrorRead(self.shared.view.load())
     }
 
-    /// Returns the current view.
+    /// Returns the mirrored keys at the current revision, as a view that the caller can keep.
     pub fn view(&self) -> Arc<MirrorView> {
         self.shared.view.load_full()
     }
 
-    /// Returns the entry of a key (the complete key with its prefix), with its revision and age.
+    /// Returns the entry of a key with the mirror's revision and age, or `None` if the mirror has no such key. Pass the
+    /// complete key with its prefix.
     pub fn get(&self, key: impl AsRef<[u8]>) -> Option<Mirrored> {
         // Read before the view, so that the data is at least as recent as reported.
         let (origin, age) = (self.origin(), self.age());
@@ -181,9 +194,10 @@ impl Mirror {
         })
     }
 
-    /// Returns the secret under a key (the complete key with its prefix). `None`: there is none, or
-    /// it was not revealed, see [`crate::MirrorOptions::reveal`] and [`Mirror::problem`]. While a
-    /// newer version is being revealed, the previous one is returned and marked as such.
+    /// Returns the revealed secret under a key. Pass the complete key with its prefix.
+    ///
+    /// Returns `None` if there is no such secret, or if it was not revealed: see [`crate::MirrorOptions::reveal`] and
+    /// [`Mirror::problem`]. While a newer version is being revealed, the previous one is returned and marked as such.
     pub fn secret(&self, key: impl AsRef<[u8]>) -> Option<MirroredSecret> {
         let key = key.as_ref();
         let age = self.age();
@@ -235,12 +249,12 @@ impl Mirror {
         }
     }
 
-    /// The current revision.
+    /// Returns the revision that the mirror has reached.
     pub fn revision(&self) -> u64 {
         self.shared.view.load().revision
     }
 
-    /// Upper bound of the time since the mirror was current; `Duration::MAX`: not known.
+    /// Returns an upper bound of the time since the mirror was current, or `Duration::MAX` if that is not known.
     pub fn age(&self) -> Duration {
         self.shared.age()
     }
@@ -251,7 +265,7 @@ impl Mirror {
         self.shared.is_confirmed.load(Ordering::Acquire)
     }
 
-    /// The source of the data: memory, or this host's disk until a server has responded to this
+    /// Returns where the mirror's data comes from: memory, or this host's disk until a server has responded to this
     /// process or the agent.
     pub fn origin(&self) -> Origin {
         match self.shared.initial_age {
@@ -261,8 +275,8 @@ impl Mirror {
         }
     }
 
-    /// Why the mirror cannot follow the cluster or reveal a secret; `None`: no problem. Unreachable
-    /// servers are not reported here; they make the age grow.
+    /// Returns why the mirror cannot follow the cluster or reveal a secret, or `None` if it can. Unreachable servers are
+    /// not reported here; they make the [age](Self::age) grow.
     pub fn problem(&self) -> Option<String> {
         self.failure().or_else(|| Some(self.refusal()?.to_string()))
     }
@@ -326,6 +340,17 @@ impl Mirror {
 
     /// Subscribes to changes of keys, and with [`crate::MirrorOptions::reveal`] also of revealed
     /// secrets.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(mirror: holdfast_client::Mirror) {
+    /// let mut changes = mirror.changes();
+    /// while let Some(revision) = changes.changed().await {
+    ///     println!("{} keys at revision {revision}", mirror.read().len());
+    /// }
+    /// # }
+    /// ```
     pub fn changes(&self) -> MirrorChanges {
         MirrorChanges(ChangeReceiver {
             changed: self.shared.changed.subscribe(),
@@ -333,8 +358,22 @@ impl Mirror {
         })
     }
 
-    /// Waits until the mirror has reached a revision, such as that of an own write. `false`: not
-    /// within `timeout`.
+    /// Waits until the mirror has reached a revision, such as that of the caller's own write. Returns `false` if that
+    /// does not happen within `timeout`.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use std::time::Duration;
+    ///
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let mirror = client.mirror("shop/").await?;
+    /// let written = client.put("shop/mode", "open").await?;
+    /// if mirror.wait_for(written.revision, Duration::from_secs(5)).await {
+    ///     println!("{:?}", mirror.get("shop/mode"));
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub async fn wait_for(&self, revision: impl AwaitedRevision, timeout: Duration) -> bool {
         let Some(revision) = revision.number() else {
             return true;
@@ -361,25 +400,25 @@ impl Mirror {
 }
 
 impl MirroredSecret {
-    /// The plaintext.
+    /// Returns the plaintext of the secret.
     pub fn secret(&self) -> &Secret {
         &self.revealed.secret
     }
 
-    /// Whether the policy requires a reason for it, as far as the mirror knows.
+    /// Whether the access policy requires a reason to reveal this secret, as far as the mirror knows.
     pub fn needs_reason(&self) -> bool {
         self.revealed.needs_reason.load(Ordering::Relaxed)
     }
 
-    /// The version that it belongs to.
+    /// Returns the version of the key to which the plaintext belongs.
     pub fn entry(&self) -> &Entry {
         &self.revealed.entry
     }
 }
 
 impl MirrorChanges {
-    /// Waits for the next change and returns its revision. `None`: the mirror was dropped. Changes
-    /// between two calls are reported once.
+    /// Waits for the next change of the mirror and returns its revision, or `None` once the mirror was dropped. Several
+    /// changes between two calls are reported as one.
     pub async fn changed(&mut self) -> Option<u64> {
         let changed = self.0.changed().await;
         changed.then(|| *self.0.changed.borrow_and_update())

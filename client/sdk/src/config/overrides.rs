@@ -33,14 +33,14 @@ use crate::{Context, ContextError};
 /// 3. It is for this cluster and exactly this prefix, and has not expired. The maximum lifetime is
 ///    24 hours.
 ///
-/// Active overrides are shown in [`crate::ConfigStatus`], in reports and by `kvctl fleet`.
+/// Active overrides are shown in [`crate::ConfigStatus`] and in the reports to the cluster.
 ///
 /// ```no_run
 /// use std::time::{Duration, SystemTime};
 ///
-/// use holdfast_client::{Client, Context, Override, OverrideFormat, OverrideTerms};
+/// use holdfast_client::{Context, config::{Override, OverrideFormat, OverrideTerms}};
 ///
-/// # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
+/// # fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// let terms = OverrideTerms {
 ///     prefix: "shop/".into(),
 ///     lifetime: Duration::from_secs(3600),
@@ -61,18 +61,18 @@ pub struct Override {
     names: Arc<[String]>,
 }
 
-/// The parameters of a new override.
+/// The terms of a new emergency override, for [`Override::sign`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OverrideTerms {
     /// The prefix of the configuration, as the service names it.
     pub prefix: String,
-    /// The time until it expires; at most 24 hours.
+    /// The time until the override expires; at most 24 hours.
     pub lifetime: Duration,
-    /// The reason, visible to everyone who can see the override; at most 512 bytes.
+    /// The reason for the override, visible to everyone who can see it; at most 512 bytes.
     pub reason: String,
 }
 
-/// The format of the fields.
+/// The format in which the fields of an emergency override are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OverrideFormat {
     /// TOML, with tables for groups of fields.
@@ -81,25 +81,25 @@ pub enum OverrideFormat {
     Json,
 }
 
-/// Why an override is not valid. No message contains a value.
+/// Why an emergency override is not valid. No message contains a value.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum OverrideError {
     /// The file is not an override, or has a newer version.
     #[error("it is not a valid emergency override: {0}; sign a new one")]
     Malformed(String),
-    /// It is for another cluster.
+    /// The override is for another cluster.
     #[error("it is for cluster {found}, but this service belongs to {expected}")]
     ForeignCluster {
-        /// The cluster in the file.
+        /// The cluster that the override names.
         found: String,
         /// The service's cluster.
         expected: String,
     },
-    /// It is for another configuration.
+    /// The override is for another configuration.
     #[error("it is for the prefix {found}, but this configuration has {expected}")]
     OtherPrefix {
-        /// The prefix in the file.
+        /// The prefix that the override names.
         found: String,
         /// The prefix of the configuration.
         expected: String,
@@ -112,15 +112,15 @@ pub enum OverrideError {
     /// The certificate belongs to another client than the named signer.
     #[error("it names {named} as its signer, but the certificate belongs to {found}")]
     OtherSigner {
-        /// The signer in the file.
+        /// The signer that the override names.
         named: String,
-        /// The client in the certificate.
+        /// The client that the certificate names.
         found: String,
     },
-    /// The file was changed after it was signed.
+    /// The override's file was changed after it was signed.
     #[error("it was changed after {signer} signed it, or is damaged; copy it again")]
     Tampered {
-        /// The signer.
+        /// The signer that the override names.
         signer: String,
     },
     /// The signer is not an administrator.
@@ -128,31 +128,31 @@ pub enum OverrideError {
         "it was signed by {signer}, who was not an administrator when this service last heard from the cluster"
     )]
     NotAdministrator {
-        /// The signer.
+        /// The client that has signed the override.
         signer: String,
     },
-    /// The administrators are not known.
+    /// The service does not know the administrators, so it cannot check the signer.
     #[error(
         "it was signed by {signer}, but this service does not know the cluster's administrators: it \
          has not reached the cluster yet and has no cache with their names"
     )]
     AdministratorsUnknown {
-        /// The signer.
+        /// The client that has signed the override.
         signer: String,
     },
-    /// It has expired.
+    /// The override has expired, this long ago.
     #[error("it expired {} ago; sign a new one", ago(*.0))]
     Expired(Duration),
-    /// It was signed in the future.
+    /// The override was signed this far in the future.
     #[error("it was signed {} in the future; check the clocks of both machines", ago(*.0))]
     NotYet(Duration),
-    /// Its lifetime is too long.
+    /// The lifetime of the override exceeds 24 hours.
     #[error("its lifetime exceeds 24 hours")]
     TooLong,
-    /// Its lifetime is zero.
+    /// The lifetime of the override is zero.
     #[error("its lifetime is zero; set one, such as 4h")]
     TooShort,
-    /// Its fields are not valid.
+    /// The fields of the override are not valid.
     #[error("its fields are not valid: {0}")]
     Fields(String),
     /// The signer's certificate or key cannot be used.
@@ -161,7 +161,7 @@ pub enum OverrideError {
     /// The CA certificate cannot be read.
     #[error("the CA of the signers cannot be read: {0}")]
     Authority(String),
-    /// The context cannot be used.
+    /// The context with the signer's key or the cluster's CA cannot be used.
     #[error(transparent)]
     Context(#[from] ContextError),
 }
@@ -204,8 +204,8 @@ impl Override {
         Ok(text::with_proof(&signed, &proof))
     }
 
-    /// Verifies a file as far as possible without a cluster. To check that the signer is an
-    /// administrator, use [`crate::FleetClient::administrators`].
+    /// Verifies the file of an override as far as possible without a cluster. To check that the signer is an administrator,
+    /// use [`crate::FleetClient::administrators`].
     pub fn inspect(context: &Context, text: &str, now: SystemTime) -> Result<Self, OverrideError> {
         let ca = ClusterCa::of(context);
         let (read, _) = Self::verify(&ca, text, now)?;
@@ -291,32 +291,32 @@ impl Override {
         }
     }
 
-    /// The prefix of the configuration.
+    /// Returns the prefix of the configuration that is overridden.
     pub fn prefix(&self) -> &str {
         &self.prefix
     }
 
-    /// The signer: `client/NAME`.
+    /// Returns who has signed the override, as `client/NAME`.
     pub fn signer(&self) -> &str {
         &self.signer
     }
 
-    /// When it was signed, on the signer's clock.
+    /// Returns when the override was signed, on the signer's clock.
     pub fn signed(&self) -> SystemTime {
         self.signed
     }
 
-    /// When it expires.
+    /// Returns when the override expires.
     pub fn expires(&self) -> SystemTime {
         self.expires
     }
 
-    /// The reason given by the signer.
+    /// Returns the reason that the signer has given for the override.
     pub fn reason(&self) -> &str {
         &self.reason
     }
 
-    /// The overridden fields, such as `database/host`.
+    /// Returns the names of the overridden fields, such as `database/host`.
     pub fn fields(&self) -> Vec<String> {
         self.names.to_vec()
     }

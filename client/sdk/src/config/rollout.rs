@@ -20,7 +20,7 @@ use crate::{
 /// ```no_run
 /// use std::time::Duration;
 ///
-/// use holdfast_client::{Client, Key, NewRollout, Value};
+/// use holdfast_client::{Client, Key, Value, config::NewRollout};
 ///
 /// # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
 /// let rollout = NewRollout {
@@ -60,21 +60,21 @@ pub struct NewRollout {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RolloutError {
-    /// Another one has not ended.
+    /// Another rollout has not ended.
     #[error(
         "a rollout for {prefix} is {}; nothing was changed, wait for it or revert it first",
         state.as_str()
     )]
     Active {
-        /// Its prefix.
+        /// The prefix of the other rollout.
         prefix: String,
-        /// Its state.
+        /// The state of the other rollout.
         state: RolloutState,
     },
-    /// There is none for this prefix, or it has ended.
+    /// There is no rollout for this prefix, or it has ended.
     #[error("there is no active rollout for {prefix}; nothing was changed")]
     Missing {
-        /// The prefix.
+        /// The prefix without an active rollout.
         prefix: String,
     },
     /// A member could become the leader and would not continue the rollout.
@@ -82,13 +82,13 @@ pub enum RolloutError {
         "{member} runs an older version, which does not support rollouts; nothing was changed, upgrade it first"
     )]
     OldMember {
-        /// Its name.
+        /// The name of the member.
         member: String,
     },
-    /// All keys have these values.
+    /// All keys already have the values of the rollout.
     #[error("all keys under {prefix} already have these values; nothing was changed")]
     Unchanged {
-        /// The prefix.
+        /// The prefix of the configuration.
         prefix: String,
     },
     /// The request is not valid.
@@ -99,10 +99,10 @@ pub enum RolloutError {
         "someone else has just changed the rollout or its keys; nothing was changed, try again"
     )]
     Conflict,
-    /// The present state could not be read.
+    /// The present state of the rollout or its keys could not be read.
     #[error(transparent)]
     Read(#[from] ReadError),
-    /// The change could not be written.
+    /// The change of the rollout could not be written.
     #[error(transparent)]
     Write(#[from] WriteError),
 }
@@ -120,7 +120,7 @@ impl From<Violation> for RolloutError {
 }
 
 impl Client {
-    /// Rollouts of configurations.
+    /// Returns the client that starts, shows and stops rollouts of configurations.
     pub fn rollouts(&self) -> RolloutsClient {
         RolloutsClient {
             client: self.clone(),
@@ -134,8 +134,8 @@ impl RolloutsClient {
         self.start_with_secrets(new, Vec::new()).await
     }
 
-    /// Like [`Self::start`], together with secrets. Each instance gets them in the same revision as the values. Secrets need
-    /// cluster version 3.
+    /// Starts a rollout of values together with secrets. Each instance gets the secrets in the same revision as the values.
+    /// Secrets need cluster version 3.
     pub async fn start_with_secrets(
         &self,
         mut new: NewRollout,
@@ -225,7 +225,7 @@ impl RolloutsClient {
         }
     }
 
-    /// The latest rollout of each prefix that begins with `prefix`.
+    /// Returns the latest rollout of each prefix that begins with `prefix`.
     pub async fn list(&self, prefix: &str) -> Result<Vec<Rollout>, ReadError> {
         let rollouts = self.records(prefix).await?.into_iter();
         let rollouts = rollouts.map(|(rollout, _)| rollout);
@@ -234,8 +234,8 @@ impl RolloutsClient {
             .collect())
     }
 
-    /// The instances that use the new value of a key while it is rolled out. Requires only the right to read its
-    /// configuration.
+    /// Returns the instances that use the new value of a key while it is rolled out. Requires only the right to read the
+    /// key's configuration.
     pub async fn canaries(&self, key: &Key) -> Result<Vec<String>, ReadError> {
         let text = key.to_string();
         for end in text
@@ -263,17 +263,17 @@ impl RolloutsClient {
         Ok(Vec::new())
     }
 
-    /// Begins no further step until [`Self::resume`]. Problems still revert the rollout.
+    /// Pauses a rollout, so that no further step begins until [`Self::resume`]. Problems still revert the rollout.
     pub async fn pause(&self, prefix: &str) -> Result<(), RolloutError> {
         self.set_state(prefix, RolloutState::Paused).await
     }
 
-    /// Continues after [`Self::pause`].
+    /// Continues a rollout after [`Self::pause`].
     pub async fn resume(&self, prefix: &str) -> Result<(), RolloutError> {
         self.set_state(prefix, RolloutState::Running).await
     }
 
-    /// Returns all instances to the previous values, in one revision.
+    /// Ends a rollout and returns all instances to the previous values, in one revision.
     pub async fn revert(&self, prefix: &str, reason: &str) -> Result<(), RolloutError> {
         self.control(prefix, reason, |rollout, read_at| {
             rollout.revert(read_at, reason)

@@ -48,8 +48,8 @@ use crate::{
     config::{AwaitedRevision, cache::CacheStatus},
 };
 
-/// The configuration of a service as its own type. Clones share it; updates stop when the last one
-/// is dropped.
+/// The settings of a service, as a value of its own type that follows the cluster. [`Client::config`](crate::Client::config)
+/// opens one. Clones share the settings; updates stop when the last clone is dropped.
 ///
 /// ```no_run
 /// use holdfast_client::{Client, Context, Secret};
@@ -104,7 +104,7 @@ use crate::{
 /// 4. Errors and `Debug` output contain no values. Errors of a field's own `Deserialize` are
 ///    included, except for secrets.
 /// 5. The cluster is informed in the background which revision is in use, and which ones were
-///    rejected and why. See [`crate::FleetClient::list`] and `kvctl fleet`.
+///    rejected and why. See [`crate::FleetClient::list`].
 pub struct Config<T> {
     shared: Arc<Shared<T>>,
     /// `None` without a cluster.
@@ -113,65 +113,65 @@ pub struct Config<T> {
     editor: Option<Arc<form::Editor<T>>>,
 }
 
-/// A short-lived borrow of the configuration. To keep it, use [`Config::load_full`].
+/// A short-lived borrow of a service's settings, from [`Config::load`]. To keep the settings, use [`Config::load_full`].
 pub struct ConfigRead<T>(Guard<Arc<Loaded<T>>>);
 
-/// The status of a configuration.
+/// The revision, the age and the problems of a [`Config`], from [`Config::status`].
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct ConfigStatus {
-    /// The revision in use; 0 for [`Config::fixed`].
+    /// The revision of the settings in use; 0 for [`Config::fixed`].
     pub revision: u64,
-    /// Where it comes from.
+    /// Where the settings in use come from.
     pub origin: Origin,
     /// Whether a majority of the servers has confirmed a state since the start. If not, the configuration comes from one
     /// node or from a cache, and the cluster may have a newer one.
     pub confirmed: bool,
-    /// Upper bound of the time since the cluster had nothing newer.
+    /// An upper bound of the time since the settings in use were last known to be the newest.
     pub age: Duration,
-    /// A newer state that was rejected.
+    /// A newer state of the settings that was rejected, with the reason.
     pub rejected: Option<Rejected>,
     /// The revision of a newer state that waits for its secrets.
     pub pending: Option<u64>,
-    /// Why it cannot follow the cluster.
+    /// Why the configuration cannot follow the cluster.
     pub problem: Option<String>,
-    /// The revision last written to the cache; 0: none by this process.
+    /// The revision that this process last wrote to the cache; 0 if it has written none.
     pub cached: u64,
     /// Why the cache cannot be written.
     pub cache_problem: Option<String>,
-    /// Why the cluster does not accept reports.
+    /// Why the cluster does not accept the reports of this configuration.
     pub report_problem: Option<String>,
-    /// The active emergency override. Should raise an alarm.
+    /// The emergency override that is in use. A service should raise an alarm while there is one.
     pub override_in_use: Option<Arc<Override>>,
-    /// Why an existing override is not in use.
+    /// Why an existing emergency override is not in use.
     pub override_problem: Option<String>,
     /// The keys that fill a [`Secret`](crate::Secret) field although they are stored as plaintext. The service works with them.
     pub plain_secrets: Vec<Key>,
 }
 
-/// A rejected state of the prefix.
+/// A state of the stored settings that a [`Config`] has rejected.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Rejected {
-    /// Its revision.
+    /// The revision of the rejected settings.
     pub revision: u64,
-    /// The reason.
+    /// Why the settings were rejected.
     pub error: ConfigError,
 }
 
-/// The origin of a field's value.
+/// The origin of a field's value, from [`Config::explain`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Explanation {
-    /// The layer that applies.
+    /// The layer from which the value comes.
     pub layer: Layer,
-    /// The key; `None`: a default or an override.
+    /// The key that holds the value; `None` for a default or an emergency override.
     pub key: Option<Key>,
     /// The revision of the value.
     pub revision: Option<Revision>,
     /// The author of the value.
     pub author: String,
-    /// The author's comment.
+    /// The comment that the author wrote with the value.
     pub note: String,
-    /// The time of the write, in cluster time.
+    /// When the value was written, in cluster time.
     pub at: Option<Timestamp>,
 }
 
@@ -241,23 +241,60 @@ impl<T> Config<T> {
         }
     }
 
-    /// Borrows the current configuration. Wait-free, takes a few nanoseconds.
+    /// Borrows the current settings.
+    ///
+    /// The call is wait-free and takes a few nanoseconds, so make it for each request. All fields of one borrow belong to the
+    /// same revision. To keep the settings for long, use [`Config::load_full`].
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use holdfast_client::Config;
+    ///
+    /// struct Billing {
+    ///     timeout_seconds: u64,
+    /// }
+    ///
+    /// let config = Config::fixed(Billing { timeout_seconds: 30 });
+    /// assert_eq!(config.load().timeout_seconds, 30);
+    /// ```
     pub fn load(&self) -> ConfigRead<T> {
         ConfigRead(self.shared.loaded.load())
     }
 
-    /// Returns the current configuration.
+    /// Returns the current settings as a value that the caller can keep. Later changes do not affect that value.
     pub fn load_full(&self) -> Arc<T> {
         Arc::clone(&self.shared.loaded.load().value)
     }
 
-    /// Subscribes to accepted changes. The receiver holds the latest configuration.
+    /// Returns a receiver that is notified of each accepted change of the settings.
+    ///
+    /// The receiver holds only the latest settings, so a slow reader skips those in between. Rejected changes do not notify it.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_client::Config;
+    ///
+    /// struct Billing {
+    ///     workers: usize,
+    /// }
+    ///
+    /// async fn follow(config: Config<Billing>) {
+    ///     let mut changes = config.subscribe();
+    ///     while changes.changed().await.is_ok() {
+    ///         println!("{} workers", changes.borrow_and_update().workers);
+    ///     }
+    /// }
+    /// ```
     pub fn subscribe(&self) -> watch::Receiver<Arc<T>> {
         self.shared.values.subscribe()
     }
 
-    /// Returns the origin of a field's value: `database.host`, or `database/host` as in its key. `None`: there is
-    /// neither a key nor a default, or a higher layer has chosen a variant without this field.
+    /// Returns the origin of a field's value. Name the field as `database.host`, or as `database/host` like its key.
+    ///
+    /// Returns `None` if the field has neither a key nor a default, or if a higher layer has chosen a variant without this
+    /// field.
     pub fn explain(&self, field: &str) -> Option<Explanation> {
         let loaded = self.shared.loaded.load();
         let parts: Vec<_> = field.split('.').map(name::encode_if_needed).collect();
@@ -266,7 +303,19 @@ impl<T> Config<T> {
         used.find_map(|field| loaded.sources.get(field).cloned())
     }
 
-    /// Returns the status: revision, age, rejected states and problems.
+    /// Returns the revision and the age of the settings in use, and what prevents newer ones. The call asks no server.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # fn example<T>(config: holdfast_client::Config<T>) {
+    /// let status = config.status();
+    /// println!("revision {}, at most {:?} old", status.revision, status.age);
+    /// if let Some(rejected) = status.rejected {
+    ///     eprintln!("revision {} was rejected: {}", rejected.revision, rejected.error);
+    /// }
+    /// # }
+    /// ```
     pub fn status(&self) -> ConfigStatus {
         let loaded = self.shared.loaded.load();
         let revision = loaded.revision;
@@ -293,18 +342,24 @@ impl<T> Config<T> {
         }
     }
 
-    /// Reports whether the service works with its configuration, for `kvctl fleet` and for rollouts, which stop and revert
-    /// a change that makes a service unhealthy. Call it after each check; the latest result counts. Once a service
-    /// has called it, a rollout waits for a check with its values. The reason must not contain secrets.
+    /// Reports to the cluster whether the service works with its settings.
+    /// [`FleetClient::list`](crate::admin::FleetClient::list) shows the result, and a rollout stops and reverts a change that
+    /// makes a service unhealthy.
+    ///
+    /// Call it after each check; the latest result counts. Once a service has called it, a rollout waits for a check with its
+    /// values. The error must not contain secrets.
     ///
     /// A service that stays unhealthy for a minute after a change gets the last values with which it was healthy, and the
     /// change counts as [rejected](ConfigStatus::rejected). If those fail, too, it gets the newest ones again.
     ///
+    /// # Examples
+    ///
     /// ```no_run
-    /// # struct Billing {}
-    /// # async fn ask_the_bank() -> Result<(), std::io::Error> { Ok(()) }
-    /// # async fn example(config: holdfast_client::Config<Billing>) {
-    /// config.report_health(ask_the_bank().await);
+    /// use tokio::net::TcpStream;
+    ///
+    /// # async fn example<T>(config: holdfast_client::Config<T>) {
+    /// let reached = TcpStream::connect("bank.example:443").await;
+    /// config.report_health(reached.map(drop));
     /// # }
     /// ```
     pub fn report_health<E: fmt::Display>(&self, health: Result<(), E>) {
@@ -316,8 +371,21 @@ impl<T> Config<T> {
         });
     }
 
-    /// Waits until the state at a revision, such as that of an own write, was accepted or rejected.
-    /// `false`: not within `timeout`.
+    /// Waits until the settings at a revision, such as that of the caller's own write, were accepted or rejected. Returns
+    /// `false` if that does not happen within `timeout`.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use std::time::Duration;
+    ///
+    /// # async fn example<T>(client: holdfast_client::Client, config: holdfast_client::Config<T>) -> Result<(), Box<dyn std::error::Error>> {
+    /// let written = client.put("billing/timeout_seconds", 45).await?;
+    /// if config.wait_for(written.revision, Duration::from_secs(5)).await {
+    ///     println!("accepted: {}", config.status().rejected.is_none());
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub async fn wait_for(&self, revision: impl AwaitedRevision, timeout: Duration) -> bool {
         let Some(revision) = revision.number() else {
             return true;
@@ -477,7 +545,7 @@ impl<T> Deref for ConfigRead<T> {
 }
 
 impl<T> ConfigRead<T> {
-    /// The revision; 0 for [`Config::fixed`].
+    /// Returns the revision of the borrowed settings; 0 for [`Config::fixed`].
     pub fn revision(read: &Self) -> u64 {
         read.0.revision
     }

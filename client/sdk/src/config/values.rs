@@ -18,7 +18,7 @@ use crate::{
     Target, Transacted, Transaction, WriteError, config::typed::read_value,
 };
 
-/// Why a typed read failed.
+/// Why [`Client::get_as`] has failed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TypedReadError {
@@ -28,7 +28,7 @@ pub enum TypedReadError {
     /// The value does not match the type.
     #[error("{key}: {error}")]
     Type {
-        /// The key.
+        /// The key that was read.
         key: Key,
         /// What was expected and found, without the value.
         error: FieldError,
@@ -37,7 +37,14 @@ pub enum TypedReadError {
 
 impl Client {
     /// Reads a key as a type: a number, text, a list, or a structure that was stored as JSON. Text is parsed if the type is a
-    /// number or a flag. `None`: the key does not exist.
+    /// number or a flag. Returns `None` if the key does not exist.
+    ///
+    /// # Errors
+    ///
+    /// * [`TypedReadError::Type`] if the value does not fit the type.
+    /// * [`TypedReadError::Read`] with the errors of [`Client::get`].
+    ///
+    /// # Examples
     ///
     /// ```no_run
     /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
@@ -58,13 +65,28 @@ impl Client {
         Ok(Some(value))
     }
 
-    /// Writes the fields of a structure to the keys below a prefix, in one transaction: what a [`Config`](crate::Config) of
-    /// the same type reads. **Other keys below the prefix are deleted**, except secrets, leased keys and the overrides of
-    /// nodes and roles. Of two calls at once, the later one replaces the other as a whole.
+    /// Writes the fields of a structure to the keys below a prefix, in one transaction. A [`Config`](crate::Config) of the same
+    /// type reads them back.
+    ///
+    /// **Other keys below the prefix are deleted**, except secrets, leased keys and the overrides of nodes and roles. Of two
+    /// calls at once, the later one replaces the other as a whole.
     ///
     /// **Every value is stored as plaintext.** For settings with secrets, use [`Config::save`](crate::Config::save).
     ///
-    /// `None` is an absent key. A value that would read back as another one, such as `Some(None)` or NaN, is refused.
+    /// A field that is `None` is stored as an absent key.
+    ///
+    /// # Errors
+    ///
+    /// * [`WriteError::Invalid`] if `config` has no named fields, if a value would read back as another one, such as
+    ///   `Some(None)` or NaN, or if a field would change a leased key or lie above a secret. The call also fails this way if
+    ///   the prefix seems to lack its `/` and a key that is no field would be deleted.
+    /// * [`WriteError::Refused`] if the cluster rejects the transaction, for example because of a schema, or with
+    ///   [`Reason::Conflict`] if other programs keep creating keys below the prefix.
+    /// * [`WriteError::Denied`], [`WriteError::Unauthorized`] or [`WriteError::Unreachable`] if the keys cannot be read or
+    ///   written.
+    /// * [`WriteError::Unknown`] if no response arrives in time. Only then may the transaction have been applied.
+    ///
+    /// # Examples
     ///
     /// ```no_run
     /// #[derive(serde::Serialize)]

@@ -23,13 +23,16 @@ use crate::{
     },
 };
 
-/// The limit of a plaintext, and of associated data: 4 MiB.
+/// The largest plaintext that a named key encrypts, and the largest associated data: 4 MiB each.
 pub const MAX_PLAINTEXT_BYTES: usize = 4 * 1024 * 1024;
 
-/// All versions of a key. It follows the cluster, and reports which it has. If the cluster loses a version, as
-/// in a restore, that version still decrypts here. So does a retired version with which it has encrypted in an outage.
+/// A named key with all its versions, which encrypts and decrypts in this process.
+/// [`TransitClient::key`](super::TransitClient::key) opens one.
 ///
-/// Clones share them; updates stop when the last one is dropped.
+/// The key follows the cluster, and reports which versions it has. If the cluster loses a version, as in a restore, that
+/// version still decrypts here. So does a retired version with which this key has encrypted in an outage.
+///
+/// Clones share the versions; updates stop when the last clone is dropped.
 #[derive(Clone)]
 pub struct TransitKey {
     client: Client,
@@ -47,7 +50,7 @@ pub struct TransitKey {
 /// For each version, the last day on which it has decrypted.
 pub(super) type Uses = Arc<Mutex<BTreeMap<u32, jiff::civil::Date>>>;
 
-/// Settings of a [`TransitKey`].
+/// The options for opening a [`TransitKey`]. Created by [`TransitClient::key`](super::TransitClient::key).
 #[must_use = "nothing is read before `open`"]
 #[derive(Debug)]
 pub struct TransitLoader {
@@ -72,7 +75,7 @@ impl TransitLoader {
         }
     }
 
-    /// Keeps an encrypted copy in this folder, so that the process can start while all servers are down.
+    /// Keeps an encrypted copy of the key in this folder, so that the process can start while all servers are down.
     ///
     /// Without this call, the client of an embedded replica keeps the versions that it has had in the replica's folder.
     pub fn cache(mut self, folder: impl Into<PathBuf>) -> Self {
@@ -80,27 +83,37 @@ impl TransitLoader {
         self
     }
 
-    /// Whether a start with a cache waits for a server.
+    /// Sets where the first versions come from if there is a cache. Default: a server within 5 seconds, otherwise the
+    /// cache.
     pub fn start(mut self, policy: StartPolicy) -> Self {
         self.start = policy;
         self
     }
 
-    /// The name of this process in `kvctl fleet`. It should stay the same after a restart. Default: host and program.
+    /// Sets the name of this process among the key's [holders](super::TransitClient::holders). The name should stay the
+    /// same after a restart. Default: host and program.
     ///
-    /// It has no effect with the client of an embedded replica, which reports with the name of its member.
+    /// The call has no effect with the client of an embedded replica, which reports with the name of its member.
     pub fn instance(mut self, name: impl Into<String>) -> Self {
         self.instance = Some(name.into());
         self
     }
 
-    /// For a process that ends soon: rotations then do not wait for it.
+    /// Disables reports to the cluster, so that rotations do not wait for this process. Use it in a process that ends
+    /// soon.
     pub fn without_reports(mut self) -> Self {
         self.instance = None;
         self
     }
 
-    /// Begins to follow the key, which need not exist yet.
+    /// Loads the versions of the named key, and follows its rotations. The key need not exist yet.
+    /// [`TransitClient::key`](super::TransitClient::key) has an example.
+    ///
+    /// # Errors
+    ///
+    /// * Without a [cache](Self::cache): [`TransitError::Read`] if no server answers, or if access is denied.
+    /// * With a cache: [`TransitError::Open`] if neither a server nor the cache delivers the key, if access is denied, or
+    ///   if the folder cannot be used.
     pub async fn open(self) -> Result<TransitKey, TransitError> {
         self.load().await
     }
@@ -174,8 +187,8 @@ impl TransitLoader {
 }
 
 impl TransitKey {
-    /// The key of one context, such as a tenant. Only the same context decrypts its data. The key must have been
-    /// [created as derived](super::TransitClient::create_derived); any other refuses to encrypt with a context.
+    /// Returns the key for one context, such as a tenant. Only the same context decrypts its data. The named key must have
+    /// been [created as derived](super::TransitClient::create_derived); any other key refuses to encrypt with a context.
     #[must_use]
     pub fn with_context(&self, context: &[u8]) -> Self {
         Self {
@@ -184,7 +197,7 @@ impl TransitKey {
         }
     }
 
-    /// The versions that the cluster was last known to have.
+    /// Returns the versions of this key that the cluster was last known to have.
     pub async fn versions(&self) -> Result<KeyVersions, TransitError> {
         self.check_allowed()?;
         match self.known()? {
@@ -193,8 +206,30 @@ impl TransitKey {
         }
     }
 
-    /// Encrypts with the active version. The result is `vault:vVERSION:BASE64`. `associated_data` is not stored in it, but
-    /// must be the same for decryption: use it to tie a value to its row.
+    /// Encrypts data with the active version of the key, and returns the text `vault:vVERSION:BASE64`.
+    ///
+    /// `associated_data` is not stored in the result, but must be the same for decryption. Use it to tie a value to its
+    /// row, or leave it empty. The call needs no server while this process has the active version.
+    ///
+    /// # Errors
+    ///
+    /// * [`TransitError::TooLarge`] if an argument exceeds [`MAX_PLAINTEXT_BYTES`].
+    /// * [`TransitError::Missing`] if the key does not exist.
+    /// * [`TransitError::Unavailable`] if the active version has not arrived here. Try again.
+    /// * [`TransitError::Read`] if the cluster denies the key to this identity, or if a server is needed and the read
+    ///   fails.
+    /// * [`TransitError::NoContext`] if the key is derived and has no [context](Self::with_context).
+    /// * [`TransitError::NotPossible`] if the active version was destroyed, if a key that is not derived has a context, if
+    ///   the embedded replica has ended, or if the cache cannot note the use of the version during an outage.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(key: holdfast_client::transit::TransitKey) -> Result<(), Box<dyn std::error::Error>> {
+    /// let ciphertext = key.encrypt(b"DE02 1203 0000 0000 2020 51", b"customer 17").await?;
+    /// assert!(ciphertext.starts_with("vault:v"));
+    /// # Ok(()) }
+    /// ```
     pub async fn encrypt(
         &self,
         plaintext: &[u8],
@@ -259,7 +294,33 @@ impl TransitKey {
         ))
     }
 
-    /// Decrypts with the version that the ciphertext names.
+    /// Decrypts a ciphertext with the version of the key that it names.
+    ///
+    /// `associated_data` must be the same as for [`encrypt`](Self::encrypt). The call needs no server while this process
+    /// has that version.
+    ///
+    /// # Errors
+    ///
+    /// * [`TransitError::Malformed`] if the text is no ciphertext.
+    /// * [`TransitError::NotAuthentic`] if the ciphertext was changed, or belongs to another key, other associated data or
+    ///   another context.
+    /// * [`TransitError::NoVersion`] if the version was retired or never existed, and [`TransitError::Missing`] if the key
+    ///   does not exist.
+    /// * [`TransitError::Unavailable`] if the version has not arrived here. Try again.
+    /// * [`TransitError::Read`] if the cluster denies the key to this identity, or if a server is needed and the read
+    ///   fails.
+    /// * [`TransitError::NoContext`] if the key is derived and has no [context](Self::with_context).
+    /// * [`TransitError::TooLarge`] if the associated data exceeds [`MAX_PLAINTEXT_BYTES`].
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(key: holdfast_client::transit::TransitKey) -> Result<(), Box<dyn std::error::Error>> {
+    /// let ciphertext = key.encrypt(b"DE02 1203 0000 0000 2020 51", b"customer 17").await?;
+    /// let iban = key.decrypt(&ciphertext, b"customer 17").await?;
+    /// assert!(iban.text()?.starts_with("DE02"));
+    /// # Ok(()) }
+    /// ```
     pub async fn decrypt(
         &self,
         ciphertext: &str,
@@ -282,7 +343,7 @@ impl TransitKey {
         Ok(Secret::from(plaintext.into_exposed()))
     }
 
-    /// The version that a ciphertext names.
+    /// Returns the version of the key that a ciphertext names, or `None` if the text names none.
     pub fn version_of(ciphertext: &str) -> Option<u32> {
         parse_version(ciphertext.strip_prefix(PREFIX)?.rsplit_once(':')?.0)
     }

@@ -19,13 +19,13 @@ pub enum CertificatePart {
     Key,
     /// Where the private key is in a security module: a [`KeyUri`](holdfast_pki::KeyUri), instead of `Key`.
     KeyUri,
-    /// The [settings](super::CertificateSettings).
+    /// The [settings](super::CertificateSettings) of the certificate.
     Settings,
     /// A signing request that waits for its certificate, PEM.
     Request,
     /// The private key of the request: a secret.
     RequestKey,
-    /// Why the last renewal failed.
+    /// The reason why the last renewal failed.
     Problem,
     /// The revocation lists of a CA and of those before it, PEM. Its key begins with that of the certificate, so the
     /// same rules allow reading both.
@@ -59,7 +59,7 @@ impl CertificatePart {
 }
 
 impl CertificateName {
-    /// Before the names of all certificates.
+    /// The prefix of the keys of all certificates.
     pub const PREFIX: &str = "certificates/";
 
     /// A name that is known to be valid.
@@ -67,33 +67,34 @@ impl CertificateName {
         Self(name.into())
     }
 
-    /// The key of a part.
+    /// Returns the key in the store that holds a part of this certificate.
     pub fn key(&self, part: CertificatePart) -> Key {
         self.named(part.name())
     }
 
-    /// The key of the certificate (`part` Certificate) or private key of an older version, by its
+    /// Returns the key in the store that holds the certificate or the private key of an older version, by its
     /// [fingerprint](holdfast_pki::CertificateInfo::fingerprint).
     pub fn previous(&self, fingerprint: &str, part: CertificatePart) -> Key {
         self.named(&format!("previous/{fingerprint}/{}", part.name()))
     }
 
-    /// The key of the certificate or private key of the next version, until every service has it.
+    /// Returns the key in the store that holds the certificate or the private key of the next version, until every
+    /// service has that version.
     pub fn next(&self, part: CertificatePart) -> Key {
         self.named(&format!("next/{}", part.name()))
     }
 
-    /// All keys of this certificate.
+    /// Returns the range of all keys of this certificate.
     pub fn range(&self) -> KeyRange {
         KeyRange::prefix(self.prefix())
     }
 
-    /// What all keys of this certificate begin with.
+    /// Returns the prefix of all keys of this certificate.
     pub fn prefix(&self) -> String {
         format!("{}{}/", Self::PREFIX, self.0)
     }
 
-    /// The name in a key of a certificate, and the rest of the key.
+    /// Splits a key of a certificate into the certificate's name and the rest of the key.
     pub fn of_key(key: &Key) -> Option<(Self, &str)> {
         let (name, rest) = key.as_str()?.strip_prefix(Self::PREFIX)?.split_once('/')?;
         Some((name.parse().ok()?, rest))
@@ -104,7 +105,7 @@ impl CertificateName {
             .expect("names and parts are short")
     }
 
-    /// The text.
+    /// Returns the name as text.
     pub fn as_str(&self) -> &str {
         &self.0
     }

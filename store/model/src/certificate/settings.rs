@@ -10,14 +10,14 @@ use crate::format;
 /// The settings of a certificate. Stored as JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CertificateSettings {
-    /// What it is for.
+    /// What the certificate is for.
     pub purpose: CertificatePurpose,
-    /// Where it comes from.
+    /// Where the certificate comes from.
     pub source: CertificateSource,
-    /// The DNS names and IP addresses for the next certificate. Empty for imported ones.
+    /// The DNS names and IP addresses for the next certificate. Empty if the certificate was imported.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub names: Vec<String>,
-    /// Validity of the next certificate, seconds. 0 unless the cluster issues it.
+    /// How long the next certificate is valid, in seconds; 0 unless the cluster issues it.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub valid_seconds: u64,
     /// The algorithm of the next private key.
@@ -37,14 +37,14 @@ fn is_zero(seconds: &u64) -> bool {
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum CertificatePurpose {
-    /// Connections, of servers and clients.
+    /// The certificate secures TLS connections, of servers and clients.
     #[default]
     Tls,
-    /// Encryption of data. Older versions stay available for decryption.
+    /// The certificate encrypts data. Older versions stay available for decryption.
     Encryption,
-    /// Signatures.
+    /// The certificate is for signatures.
     Signing,
-    /// A CA that signs other certificates.
+    /// The certificate belongs to a CA that signs other certificates.
     Ca,
 }
 
@@ -53,11 +53,11 @@ pub enum CertificatePurpose {
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum CertificateSource {
-    /// Imported with its private key.
+    /// The certificate was imported with its private key.
     Import,
-    /// Issued and renewed by the cluster's service CA.
+    /// The cluster's service CA issues and renews the certificate.
     Issue,
-    /// Signed by another CA for a request of the cluster.
+    /// Another CA has signed the certificate for a request of the cluster.
     Request,
 }
 
@@ -84,7 +84,7 @@ pub enum KeyAlgorithm {
 }
 
 impl CertificateSettings {
-    /// From the JSON that [`to_json`](Self::to_json) returns.
+    /// Parses settings from the JSON that [`to_json`](Self::to_json) returns.
     pub fn from_json(json: &str) -> Result<Self, CertificateError> {
         format::read(json).map_err(|error| CertificateError::Settings(error.to_string()))
     }
@@ -94,13 +94,13 @@ impl CertificateSettings {
         self.source == CertificateSource::Issue || self.issuer.is_some()
     }
 
-    /// As JSON.
+    /// Returns the settings as JSON, as the cluster stores them.
     pub fn to_json(&self) -> String {
         format::write(self)
     }
 }
 
-/// What a CA may expect besides names. Stored with the settings.
+/// The subject and the usages of a certificate, which a CA may expect besides names. They are stored with the settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct CertificateProfile {
@@ -168,7 +168,7 @@ impl Template {
 macro_rules! text {
     ($type:ty, $what:literal, $($value:path => $text:literal),+) => {
         impl $type {
-            /// The name in settings and commands.
+            /// Returns the word for this value in settings and commands.
             pub fn as_str(self) -> &'static str {
                 match self { $($value => $text),+ }
             }

@@ -4,66 +4,70 @@ use holdfast_proto::{Key, Revision, Timestamp, v1};
 
 use super::{ProblemKind, id_starts_with, parts};
 
-/// A secret of a machine, without its value.
+/// A secret that a machine has deposited, without its value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Deposit {
-    /// The key to reveal.
+    /// The key in the store that holds the secret. Reveal it to get the value.
     pub key: Key,
     /// The name of the machine's identity.
     pub machine: String,
-    /// What it is for, such as `disk`. Empty for a key directly in the machine's folder.
+    /// What the secret is for, such as `disk`. Empty for a key directly in the machine's folder.
     pub name: String,
-    /// The last part of the key.
+    /// The id of the deposit, which is the last part of its key.
     pub id: String,
-    /// The id that BitLocker has given it, and shows on its recovery screen. Empty for other secrets.
+    /// The id that BitLocker has given the secret, and shows on its recovery screen. Empty for other
+    /// secrets.
     pub protector: String,
-    /// When it was stored.
+    /// When the secret was stored.
     pub at: Timestamp,
-    /// The revision at which it was stored.
+    /// The revision at which the secret was stored.
     pub revision: Revision,
-    /// Whether the machine uses it.
+    /// Whether the machine uses the secret.
     pub state: DepositState,
-    /// Who first revealed it, and when.
+    /// Who first revealed the secret, and when.
     pub revealed: Option<(String, Timestamp)>,
-    /// When the machine last said that it uses it. `None`: it is not in use.
+    /// When the machine last said that it uses the secret. `None` if the secret is not in use.
     pub confirmed: Option<Timestamp>,
-    /// Whether the machine has then found it on its disk. Otherwise it has only stored it there once.
+    /// Whether the machine found the secret on its disk at the last confirmation. Otherwise it has only
+    /// stored it there once.
     pub is_checked: bool,
-    /// The host that uses it. Empty if that is unknown.
+    /// The host that uses the secret. Empty if that is unknown.
     pub host: String,
     /// The host names that the machine has had, the latest first.
     pub hosts: Vec<String>,
-    /// Why it may not open the disk that is meant.
+    /// Why the secret may not open the disk that is meant.
     pub doubts: Vec<ProblemKind>,
 }
 
-/// Whether a machine uses a secret.
+/// Whether a machine uses a secret that it has deposited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum DepositState {
-    /// The machine has confirmed it, and nothing speaks against it.
+    /// The machine has confirmed the secret, and nothing speaks against it.
     Active,
-    /// The machine may or may not use it: it has not confirmed it yet, or it was deleted and brought back.
+    /// The machine may or may not use the secret: it has not confirmed it yet, or the secret was deleted
+    /// and brought back.
     Unconfirmed,
-    /// The machine has put a later one to use. It may still open an old copy of a disk.
+    /// The machine has put a later secret to use. This one may still open an old copy of a disk.
     Replaced,
-    /// It is the last one that the machine has confirmed, but there are [doubts](Deposit::doubts).
+    /// The secret is the last one that the machine has confirmed, but there are [doubts](Deposit::doubts).
     Doubtful,
 }
 
 impl Deposit {
-    /// Whether its id or its protector begins with this text, apart from case, hyphens, braces and spaces.
+    /// Whether the deposit's id or protector begins with this text, apart from case, hyphens, braces and
+    /// spaces.
     pub fn has_id(&self, start: &str) -> bool {
         id_starts_with(&self.id, start) || id_starts_with(&self.protector, start)
     }
 
-    /// Whether it is active or doubtful.
+    /// Whether the deposit is active or doubtful.
     pub fn is_in_use(&self) -> bool {
         self.confirmed.is_some()
     }
 
-    /// Whether its machine has or had this name or host name, in any case.
+    /// Whether the deposit's machine has or had this name or host name, in upper or lower case.
     pub fn is_of(&self, name: &str) -> bool {
         let mut names = self.hosts.iter().chain([&self.machine]);
         names.any(|one| one.eq_ignore_ascii_case(name))
@@ -133,7 +137,7 @@ impl Deposit {
 }
 
 impl DepositState {
-    /// Its name in lower case.
+    /// Returns the name of the state in lower case.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Active => "active",

@@ -10,17 +10,17 @@ use super::{Deposit, Machine};
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct EscrowProblem {
-    /// The name of its identity.
+    /// The name of the machine's identity.
     pub machine: String,
-    /// What is wrong.
+    /// The kind of the problem.
     pub kind: ProblemKind,
     /// The deposit concerned; `None` if the machine has none.
     pub deposit: Option<Deposit>,
-    /// The cause, and what to do.
+    /// The cause of the problem, and what to do.
     pub detail: String,
 }
 
-/// Kinds of problems, the most urgent first.
+/// The kinds of problems with a machine's deposits, the most urgent first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum ProblemKind {
@@ -32,7 +32,7 @@ pub enum ProblemKind {
     Contradicted,
     /// A new installation with the machine's name waits for its admission.
     Waiting,
-    /// Such an installation was refused, and the machine was not heard since.
+    /// A new installation with the machine's name was refused, and the machine was not heard since.
     Refused,
     /// Several hosts use the machine's identity.
     Cloned,
@@ -72,7 +72,7 @@ impl ProblemKind {
         (Self::Old, "old"),
     ];
 
-    /// Its name in lower case.
+    /// Returns the name of the kind in lower case.
     pub fn as_str(self) -> &'static str {
         let mut names = Self::NAMES.into_iter();
         let name = names.find_map(|(kind, name)| (kind == self).then_some(name));

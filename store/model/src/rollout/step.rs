@@ -12,17 +12,17 @@ use serde::{Deserialize, Serialize};
 pub enum RolloutStep {
     /// A fixed number of instances.
     Instances(u32),
-    /// This share, in percent.
+    /// A share of the instances, in percent.
     Percent(u8),
 }
 
-/// The text is neither a number nor a percentage.
+/// The error for a step of a rollout that is neither a number nor a percentage.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is not a step; use a number of instances such as 1, or a share such as 25%")]
 pub struct RolloutStepError(String);
 
 impl RolloutStep {
-    /// The number of instances, out of `all`.
+    /// Returns how many of `all` instances use the new values in this step.
     pub fn count(self, all: usize) -> usize {
         match self {
             Self::Instances(count) => all.min(count as usize),

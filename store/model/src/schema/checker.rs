@@ -15,7 +15,7 @@ use crate::{
 /// A schema that is ready to check configurations.
 ///
 /// ```
-/// use holdfast_client::{ConfigSchema, Key, Place, SchemaChecker, Value};
+/// use holdfast_client::{Key, Place, Value, config::{ConfigSchema, SchemaChecker}};
 ///
 /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// let json_schema = serde_json::json!({
@@ -33,7 +33,7 @@ pub struct SchemaChecker {
     validator: Validator,
 }
 
-/// The schema itself is not valid.
+/// The error for a schema that is not a valid JSON Schema.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the schema of {service} {version} for {prefix} is not a valid JSON Schema: {why}")]
 pub struct SchemaError {
@@ -49,9 +49,9 @@ pub struct SchemaError {
 pub struct SchemaProblem {
     /// The field, with its parts joined with `/`; empty: the configuration as a whole.
     pub field: String,
-    /// What the service expects.
+    /// What the service expects in the field.
     pub expected: String,
-    /// The value, if it is short. Remove it where others may see the error.
+    /// The value that was found, if it is short. Remove it where others may see the error.
     pub found: Option<String>,
 }
 
@@ -69,7 +69,7 @@ impl fmt::Display for SchemaProblem {
 }
 
 impl SchemaChecker {
-    /// Prepares a schema. References to other documents are not followed.
+    /// Prepares a schema for checks. References to other documents are not followed.
     pub fn new(schema: ConfigSchema) -> Result<Self, SchemaError> {
         match prepare::validator(&schema.schema) {
             Ok(validator) => Ok(Self { schema, validator }),
@@ -82,7 +82,7 @@ impl SchemaChecker {
         }
     }
 
-    /// The schema.
+    /// Returns the schema against which configurations are checked.
     pub fn schema(&self) -> &ConfigSchema {
         &self.schema
     }
@@ -131,7 +131,7 @@ impl SchemaChecker {
         problems
     }
 
-    /// All fields, with their parts joined with `/`.
+    /// Returns all fields of the schema, with their parts joined with `/`.
     pub fn fields(&self) -> Vec<String> {
         fields::names(&self.schema.schema)
     }
@@ -141,7 +141,8 @@ impl SchemaChecker {
         fields::describe(&self.schema.schema, &self.schema.defaults, field)
     }
 
-    /// The type of a field's value. `None`: the schema allows several, or does not contain the field.
+    /// Returns the type of a field's value, or `None` if the schema allows several or does not contain the
+    /// field.
     pub fn kind(&self, field: &str) -> Option<ValueKind> {
         fields::kind(&self.schema.schema, field)
     }
@@ -152,7 +153,8 @@ impl SchemaChecker {
         fields::group(&self.schema.schema, field)
     }
 
-    /// Whether the service ignores a field, and which one may be meant.
+    /// Returns a field with a hint at the one that may be meant, if the service ignores it. Returns `None`
+    /// otherwise.
     pub fn unknown(&self, field: &str) -> Option<UnknownField> {
         fields::unknown(&self.schema.schema, field)
     }

@@ -3,19 +3,20 @@
 use holdfast_proto::{ValueKind, name::decode_or_keep};
 use serde_json::Value as Json;
 
-/// A field as its service describes it.
+/// A field of a configuration, as the schema of its service describes it.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct FieldDescription {
-    /// What it is for; empty: the service does not say.
+    /// What the field is for. Empty if the service does not say.
     pub description: String,
     /// The allowed values, such as `integer from 1 to 600`; empty: any.
     pub allowed: String,
-    /// The value without a key; `None`: it is required, or the default is not known.
+    /// The value of the field if it has no key. `None` if the field is required, or if its default is not
+    /// known.
     pub default: Option<Json>,
 }
 
-/// A field that the service does not know.
+/// A field of a configuration that the schema of its service does not have.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct UnknownField {

@@ -10,22 +10,43 @@ pub struct Decryptor {
 }
 
 impl Decryptor {
-    /// With all versions of the certificate, in any order.
+    /// Creates a decryptor from all versions of a certificate, in any order.
     pub fn new(versions: Vec<KeyedCertificate>) -> Self {
         Self { versions }
     }
 
-    /// Decrypts data with the version with which it was encrypted.
+    /// Decrypts an envelope with the version for which it was encrypted. It also accepts data that is not
+    /// authenticated.
+    ///
+    /// # Errors
+    ///
+    /// Returns the errors of [`open()`].
     pub fn open(&self, envelope: &[u8]) -> Result<Secret, EnvelopeError> {
         open(self.versions.iter(), envelope)
     }
 
-    /// Like [`open`](Self::open), but refuses data that someone could have changed; see [`open_authenticated`].
+    /// Decrypts an authenticated envelope, and refuses data that someone could have changed.
+    ///
+    /// # Errors
+    ///
+    /// Returns the errors of [`open_authenticated`].
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_client::certificates::{KeyedCertificate, envelope::Decryptor};
+    ///
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// let (chain, key) = (std::fs::read("mail.crt")?, std::fs::read("mail.key")?);
+    /// let decryptor = Decryptor::new(vec![KeyedCertificate::from_pem(&chain, &key)?]);
+    /// let letter = decryptor.open_authenticated(&std::fs::read("letter.p7m")?)?;
+    /// # Ok(()) }
+    /// ```
     pub fn open_authenticated(&self, envelope: &[u8]) -> Result<Secret, EnvelopeError> {
         open_authenticated(self.versions.iter(), envelope)
     }
 
-    /// All versions of the certificate.
+    /// Returns the versions of the certificate that this decryptor has.
     pub fn versions(&self) -> &[KeyedCertificate] {
         &self.versions
     }

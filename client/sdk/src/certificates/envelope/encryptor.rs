@@ -8,14 +8,20 @@ use x509_parser::prelude::{FromDer as _, X509Certificate};
 use super::{EnvelopeError, seal, seal_authenticated};
 use crate::certificates::{CertificateChain, CertificateError};
 
-/// Encrypts data with a certificate, as long as that is valid.
+/// Encrypts data with one version of a certificate, as long as that version is valid.
 #[derive(Clone, Debug)]
 pub struct Encryptor {
     chain: CertificateChain,
 }
 
 impl Encryptor {
-    /// Refuses a certificate that has expired or is not for encryption.
+    /// Creates an encryptor for the first certificate of a chain.
+    ///
+    /// # Errors
+    ///
+    /// * [`EnvelopeError::Certificate`] if the certificate has expired.
+    /// * [`EnvelopeError::Usage`] or [`EnvelopeError::Algorithm`] if its key usage or its key does not
+    ///   allow encryption.
     pub fn new(chain: CertificateChain) -> Result<Self, EnvelopeError> {
         check(&chain, SystemTime::now())?;
         Ok(Self { chain })
@@ -26,19 +32,41 @@ impl Encryptor {
         Self { chain }
     }
 
-    /// Encrypts data. Fails when the certificate has expired in the meantime.
+    /// Encrypts data as an envelope that .NET also reads. The envelope is
+    /// [not authenticated](super#limits), so prefer [`seal_authenticated`](Self::seal_authenticated).
+    ///
+    /// # Errors
+    ///
+    /// Returns the errors of [`seal_authenticated`](Self::seal_authenticated).
     pub fn seal(&self, plaintext: &[u8]) -> Result<Vec<u8>, EnvelopeError> {
         check(&self.chain, SystemTime::now())?;
         seal(&self.chain, plaintext)
     }
 
-    /// Like [`seal`](Self::seal), so that every change of the data is noticed; see [`seal_authenticated`].
+    /// Encrypts data with AES-256-GCM, so that every change of the envelope is noticed. Returns DER; see
+    /// [`seal_authenticated`].
+    ///
+    /// # Errors
+    ///
+    /// * [`EnvelopeError::Certificate`] if the certificate has expired in the meantime.
+    /// * [`EnvelopeError::TooLong`] if the data exceeds 1 GiB.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_client::certificates::{CertificateChain, envelope::Encryptor};
+    ///
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// let encryptor = Encryptor::new(CertificateChain::from_pem(&std::fs::read("mail.crt")?)?)?;
+    /// std::fs::write("letter.p7m", encryptor.seal_authenticated(b"Dear customer")?)?;
+    /// # Ok(()) }
+    /// ```
     pub fn seal_authenticated(&self, plaintext: &[u8]) -> Result<Vec<u8>, EnvelopeError> {
         check(&self.chain, SystemTime::now())?;
         seal_authenticated(&self.chain, plaintext)
     }
 
-    /// The certificate.
+    /// Returns the certificate with which data is encrypted, and its chain.
     pub fn chain(&self) -> &CertificateChain {
         &self.chain
     }

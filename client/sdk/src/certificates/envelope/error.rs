@@ -28,34 +28,36 @@ pub enum EnvelopeError {
         /// The certificate's subject.
         subject: String,
     },
-    /// More plaintext than [`MAX_PLAINTEXT`](super::MAX_PLAINTEXT).
+    /// The plaintext has this many bytes, which is more than
+    /// [`MAX_PLAINTEXT`](super::MAX_PLAINTEXT).
     #[error("the data has {0} bytes, but an envelope holds at most 1 GiB; encrypt it in parts")]
     TooLong(usize),
-    /// Not an envelope, or an incomplete one.
+    /// The data is not an envelope, or is incomplete.
     #[error(
         "this is not data that was encrypted with a certificate, or it is incomplete ({0}); it must be \
          CMS enveloped data in DER, PEM or S/MIME"
     )]
     Format(String),
-    /// An envelope with an algorithm or a type that is not supported.
+    /// The envelope has an algorithm or a type that is not supported.
     #[error(
         "the data was encrypted with {0}, which is not supported; encrypt it again with AES-256-GCM or \
          AES-256-CBC, and with ECDH or with RSA-OAEP that uses SHA-256 for both hash and mask"
     )]
     Unsupported(String),
-    /// None of the certificates is a recipient.
+    /// The envelope was encrypted for none of the available certificates.
     #[error(
         "none of the {certificates} available certificates can decrypt the data; it was encrypted for \
          {}; add that certificate with its private key",
         list(recipients)
     )]
     NoRecipient {
-        /// How many certificates there were.
+        /// The number of certificates that were available.
         certificates: usize,
-        /// For whom the data was encrypted.
+        /// The recipients for whom the data was encrypted.
         recipients: Vec<Recipient>,
     },
-    /// Decryption failed. Deliberately does not say at which step.
+    /// The envelope was changed, or encrypted for another private key. The error deliberately does
+    /// not say at which step the decryption has failed.
     #[error(
         "the data cannot be decrypted: it was changed since its encryption, or encrypted for another \
          private key; fetch it again from its source"
@@ -70,7 +72,7 @@ pub enum EnvelopeError {
     KeyNotKept {
         /// The certificate's name.
         name: CertificateName,
-        /// What it is stored for.
+        /// The purpose for which the certificate is stored.
         purpose: CertificatePurpose,
     },
     /// Several keys fit the envelope, and give different data.
@@ -82,7 +84,8 @@ pub enum EnvelopeError {
         /// How the envelope names the certificate.
         recipient: Recipient,
     },
-    /// [`open_authenticated`](super::open_authenticated) was given another kind of envelope.
+    /// [`open_authenticated`](super::open_authenticated) was given an envelope that is not
+    /// authenticated.
     #[error(
         "the data is not authenticated, so someone may have changed it; fetch it again from its source, which must \
          encrypt it with AES-GCM"

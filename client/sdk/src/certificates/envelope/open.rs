@@ -14,6 +14,14 @@ use crate::{Secret, certificates::KeyedCertificate};
 ///
 /// It also accepts data that is not authenticated. For data of [`seal_authenticated`](super::seal_authenticated), use
 /// [`open_authenticated`].
+///
+/// # Errors
+///
+/// * [`EnvelopeError::Format`] if the data is no complete envelope, and [`EnvelopeError::Unsupported`] if its
+///   algorithm is not supported.
+/// * [`EnvelopeError::NoRecipient`] if it was encrypted for none of the certificates.
+/// * [`EnvelopeError::Damaged`] if the decryption fails.
+/// * [`EnvelopeError::Ambiguous`] if several certificates fit and give different data.
 pub fn open<'c>(
     certificates: impl Iterator<Item = &'c KeyedCertificate>,
     envelope: &[u8],
@@ -21,10 +29,14 @@ pub fn open<'c>(
     open_by(certificates, Accepted::All, envelope).map(|(plaintext, _)| plaintext)
 }
 
-/// Like [`open`], but only for AES-GCM, so that every change of the data is noticed.
+/// Decrypts data that was encrypted with a certificate and AES-GCM, so that every change of the data is noticed.
 ///
 /// An envelope states its own cipher. Whoever can change it can relabel it as AES-CBC, which [`open`] decrypts without
 /// any check of the content.
+///
+/// # Errors
+///
+/// Returns the errors of [`open`], and [`EnvelopeError::NotAuthenticated`] if the envelope has another cipher.
 pub fn open_authenticated<'c>(
     certificates: impl Iterator<Item = &'c KeyedCertificate>,
     envelope: &[u8],
@@ -107,7 +119,7 @@ pub(in crate::certificates) fn open_by<'c>(
     }
 }
 
-/// For whom data was encrypted. Needs no private key.
+/// Returns the recipients for whom an envelope was encrypted. Needs no private key.
 pub fn recipients(envelope: &[u8]) -> Result<Vec<Recipient>, EnvelopeError> {
     let envelope = encoding::read(envelope)?;
     let keys = EncryptedKey::all(&envelope.recipients)?;

@@ -18,13 +18,13 @@ use super::{
 };
 use crate::certificates::{CertificateChain, PrivateKey};
 
-/// For whom data was encrypted.
+/// A recipient for whom an envelope was encrypted.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Recipient {
     /// The owner of a certificate.
     Certificate {
-        /// Who signed the certificate, as in [`CertificateInfo`](crate::certificates::CertificateInfo).
+        /// The issuer of the certificate, as in [`CertificateInfo`](crate::certificates::CertificateInfo).
         issuer: String,
         /// The certificate's serial number, hexadecimal.
         serial: String,
@@ -34,12 +34,12 @@ pub enum Recipient {
         /// The subject key identifier in the certificate, hexadecimal.
         identifier: String,
     },
-    /// Who knows a password or a shared key. Not supported.
+    /// A recipient who knows a password or a shared key. This library cannot decrypt for such a recipient.
     Other,
 }
 
 impl Recipient {
-    /// Whether this is the owner of the first certificate of `chain`.
+    /// Whether this recipient is the owner of the first certificate of `chain`.
     pub fn matches(&self, chain: &CertificateChain) -> bool {
         match self {
             Self::Certificate { issuer, serial } => chain.info().is_named(issuer, serial),

@@ -19,14 +19,27 @@ use crate::certificates::{CertificateChain, CertificateError};
 ///
 /// Does not check whether the certificate is valid or meant for encryption: see
 /// [`Encryptor`](super::Encryptor).
+///
+/// # Errors
+///
+/// Returns [`EnvelopeError::TooLong`] if the data exceeds 1 GiB, and [`EnvelopeError::Algorithm`] if the
+/// certificate's key cannot encrypt.
 pub fn seal(chain: &CertificateChain, plaintext: &[u8]) -> Result<Vec<u8>, EnvelopeError> {
     seal_with(chain, plaintext, |key| {
         Some((content::encrypt(key, plaintext)?, None))
     })
 }
 
-/// Like [`seal`] with AES-256-GCM, so that every change is noticed. OpenSSL 3 reads this, and .NET does not.
-/// Read it with [`open_authenticated`](super::open_authenticated).
+/// Encrypts data with the first certificate of `chain` and AES-256-GCM, so that every change is noticed.
+/// Returns DER.
+///
+/// Read the result with [`open_authenticated`](super::open_authenticated). OpenSSL 3 also reads it, and .NET
+/// does not. Only an [`Encryptor`](super::Encryptor) checks whether the certificate is valid and meant for
+/// encryption.
+///
+/// # Errors
+///
+/// Returns the errors of [`seal`].
 pub fn seal_authenticated(
     chain: &CertificateChain,
     plaintext: &[u8],

@@ -18,11 +18,11 @@ use crate::{Client, Mirror};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct CacheStatus {
-    /// The revision last written by this process; 0: none yet.
+    /// The revision that this process last wrote to the cache; 0 if it has written none.
     pub revision: u64,
     /// Why the cache cannot be written.
     pub problem: Option<String>,
-    /// Why the existing cache was rejected at startup. `None` after it was replaced.
+    /// Why the existing cache was rejected at startup; `None` once that cache has been replaced.
     pub refused: Option<String>,
 }
 

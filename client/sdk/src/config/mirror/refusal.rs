@@ -74,7 +74,8 @@ impl Refusal {
 }
 
 impl Mirror {
-    /// Why it lacks a secret, with [`crate::Client::skipping_refused_secrets`].
+    /// Returns why the mirror lacks a secret. Only the mirror of a client from
+    /// [`crate::Client::skipping_refused_secrets`] does without secrets.
     pub fn refusal(&self) -> Option<ReadError> {
         let refused = self.shared.refused.load();
         let confirmed = refused.values().find(|it| it.cause != Cause::Unconfirmed);

@@ -20,16 +20,56 @@ use crate::{
 };
 
 impl Client {
-    /// Mirrors every key that starts with `prefix`. Returns when the mirror includes every write
-    /// acknowledged before the call. Without a majority, returns the state of one node after two
-    /// seconds, and [`Mirror::is_confirmed`] is false. That state is never older than what an earlier mirror of this
-    /// client had for the prefix.
+    /// Copies every key that starts with `prefix` into memory, and keeps the copy up to date.
+    ///
+    /// Returns when the mirror includes every write acknowledged before the call. Without a majority, it returns the
+    /// state of one node after two seconds, and [`Mirror::is_confirmed`] is false. That state is never older than what an
+    /// earlier mirror of this client had for the prefix.
+    ///
+    /// # Errors
+    ///
+    /// * [`ReadError::Unreachable`] if no node delivers such a state within the client's timeout.
+    /// * [`ReadError::Denied`] if the access policy does not allow reading the prefix.
+    /// * [`ReadError::Unauthorized`] if the client and the servers do not trust each other.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let mirror = client.mirror("shop/").await?;
+    /// if let Some(greeting) = mirror.get("shop/greeting") {
+    ///     println!("{:?}, at most {:?} old", greeting.entry.value, greeting.age);
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub async fn mirror(&self, prefix: impl Into<KeyPrefix>) -> Result<Mirror, ReadError> {
         self.mirror_with(prefix, MirrorOptions::default()).await
     }
 
-    /// Like [`Client::mirror`], with options. With [`MirrorOptions::reveal`], returns when every
-    /// secret under the prefix was revealed, and fails if one cannot be.
+    /// Creates a [mirror](Client::mirror) of a prefix that also reveals secrets, or checks its age at another interval.
+    ///
+    /// With [`MirrorOptions::reveal`], the call returns when every secret under the prefix was revealed.
+    ///
+    /// # Errors
+    ///
+    /// Returns the errors of [`Client::mirror`]. If a secret cannot be revealed, it returns the error of that reveal,
+    /// such as [`ReadError::Denied`].
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_client::config::{MirrorOptions, MirrorReveal};
+    ///
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let options = MirrorOptions {
+    ///     reveal: Some(MirrorReveal { reason: "the shop starts".into() }),
+    ///     ..MirrorOptions::default()
+    /// };
+    /// let mirror = client.mirror_with("shop/", options).await?;
+    /// let token = mirror.secret("shop/api_token").ok_or("the token is missing")?;
+    /// let token: &str = token.secret().text()?;
+    /// # Ok(()) }
+    /// ```
     pub async fn mirror_with(
         &self,
         prefix: impl Into<KeyPrefix>,

@@ -67,7 +67,7 @@ impl MirrorView {
         self
     }
 
-    /// Returns the entry of a key (the complete key with its prefix).
+    /// Returns the entry of a key. Pass the complete key with its prefix.
     pub fn get(&self, key: impl AsRef<[u8]>) -> Option<&Arc<Entry>> {
         self.entries.get(key.as_ref())
     }
@@ -86,12 +86,12 @@ impl MirrorView {
         self.entries.values()
     }
 
-    /// The number of keys.
+    /// Returns the number of keys in the view.
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Whether there are no keys.
+    /// Whether the view has no keys.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
@@ -101,9 +101,9 @@ impl MirrorView {
         self.revision
     }
 
-    /// The earliest revision at which the content was the same, as far as known. Views of several
-    /// mirrors are consistent with each other if their ranges from here to [`MirrorView::revision`]
-    /// overlap.
+    /// Returns the earliest revision at which the view had the same content, as far as known. Views
+    /// of several mirrors are consistent with each other if their ranges from this revision to
+    /// [`MirrorView::revision`] overlap.
     pub fn changed(&self) -> u64 {
         self.changed
     }

@@ -7,28 +7,28 @@ use serde::de::Expected;
 
 use crate::{CacheError, ReadError, config::cache::StartError, user_code::Panicked};
 
-/// Why a state of the prefix was not accepted.
+/// Why a [`Config`](crate::Config) could not be opened, or has rejected a state of its settings.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigError {
     /// There are no keys under the prefix. See [`crate::ConfigBuilder::allow_empty_start`].
     #[error("there is no key under {prefix}; write the configuration first, or check the prefix")]
     Empty {
-        /// The prefix.
+        /// The prefix without keys.
         prefix: String,
     },
     /// The prefix names a folder, but does not end with `/`.
     #[error("the prefix \"{prefix}\" lacks its slash; write \"{prefix}/\"")]
     PrefixLacksSlash {
-        /// The prefix.
+        /// The prefix as the program has given it.
         prefix: String,
     },
     /// A key is not a valid field name.
     #[error("{key} is not a valid key for a configuration: {why}")]
     Key {
-        /// The key.
+        /// The invalid key.
         key: Key,
-        /// The reason.
+        /// What is wrong with the key.
         why: &'static str,
     },
     /// A key has a value, and another key is below it.
@@ -36,10 +36,10 @@ pub enum ConfigError {
     Clash {
         /// The key with a value.
         key: Key,
-        /// The key below it.
+        /// A key below the one with a value.
         below: Key,
     },
-    /// The values do not match the type.
+    /// A field is missing, or its value does not match its type.
     #[error(transparent)]
     Field(#[from] FieldError),
     /// The validator rejected the configuration.
@@ -51,9 +51,9 @@ pub enum ConfigError {
     /// A secret was not revealed.
     #[error("the secret {key} is not available: {why}")]
     Secret {
-        /// The key.
+        /// The key of the secret.
         key: Key,
-        /// The reason.
+        /// Why the secret is not available.
         why: String,
     },
     /// No server responded, and the cache cannot be used.
@@ -64,12 +64,12 @@ pub enum ConfigError {
         /// Why there is no state from the cache.
         cache: String,
     },
-    /// The local file cannot be read, or is invalid.
+    /// The local settings file cannot be read, or is invalid.
     #[error("the settings file {} cannot be used: {why}", path.display())]
     File {
-        /// The file.
+        /// The path of the settings file.
         path: PathBuf,
-        /// The reason.
+        /// Why the file cannot be used.
         why: String,
     },
     /// [`crate::ConfigBuilder::open_blocking`] was called for an async client.
@@ -87,10 +87,10 @@ pub enum ConfigError {
     /// The defaults do not serialize to fields.
     #[error("the defaults cannot be read: {0}")]
     Defaults(String),
-    /// The cluster denies access. The cache is not used in this case.
+    /// The cluster denies access to the settings. The cache is not used in this case.
     #[error("the configuration under {prefix} may not be read: {why}")]
     Denied {
-        /// The prefix.
+        /// The prefix of the configuration.
         prefix: String,
         /// The cluster's message.
         why: String,
@@ -98,9 +98,9 @@ pub enum ConfigError {
     /// The cluster did not respond or rejected the request.
     #[error("the configuration under {prefix} could not be read: {why}")]
     Read {
-        /// The prefix.
+        /// The prefix of the configuration.
         prefix: String,
-        /// The reason.
+        /// Why the read has failed.
         why: String,
     },
 }
@@ -237,7 +237,8 @@ impl FieldError {
         self
     }
 
-    /// The field, such as `database.host`; empty: the whole configuration.
+    /// Returns the name of the field, such as `database.host`. The name is empty if the error is
+    /// about the whole configuration.
     pub fn field(&self) -> String {
         let parts: Vec<_> = self.path.iter().rev().map(String::as_str).collect();
         parts.join(".")

@@ -9,7 +9,7 @@ use crate::{Client, Entry, Layer, RangeOptions, ReadError, ReadOptions};
 /// The store's layers of a configuration key. Created by [`Client::config_layers`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct ConfigLayers {
-    /// All layers, in increasing priority. Includes those of other places.
+    /// The entries of the key in all layers, in increasing priority. They include those for other roles and nodes.
     pub entries: Vec<LayerEntry>,
     /// Invalid keys, which would make the whole configuration fail.
     pub odd: Vec<Key>,
@@ -17,16 +17,16 @@ pub struct ConfigLayers {
     pub revision: u64,
 }
 
-/// A key in one layer.
+/// The entry of a configuration key in one layer.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LayerEntry {
-    /// The layer.
+    /// The layer to which the entry belongs.
     pub layer: Layer,
-    /// The current version. The value of a secret is empty.
+    /// The current version of the key in this layer. The value of a secret is empty.
     pub entry: Entry,
     /// Whether the layer applies at the requested place.
     pub applies: bool,
-    /// Whether its value is used there.
+    /// Whether a service at the requested place uses the value of this entry.
     pub counts: bool,
 }
 

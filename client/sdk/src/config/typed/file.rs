@@ -29,7 +29,11 @@ impl<T> Config<T> {
     /// ```no_run
     /// use holdfast_client::{Client, Config, Context};
     ///
-    /// # #[derive(serde::Deserialize)] struct Billing {}
+    /// #[derive(serde::Deserialize)]
+    /// struct Billing {
+    ///     timeout_seconds: u64,
+    /// }
+    ///
     /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
     /// let source = match std::env::var_os("BILLING_SETTINGS") {
     ///     Some(file) => Config::<Billing>::from_file(file),

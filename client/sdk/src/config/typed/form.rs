@@ -41,7 +41,7 @@ pub struct Form {
     base: Base,
 }
 
-/// The result of a save.
+/// The result of [`Config::save`] or [`Config::undo`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Saved {
@@ -64,25 +64,49 @@ struct Base {
 type FieldPath = [String];
 
 impl<T: DeserializeOwned> Config<T> {
-    /// Returns the newest stored settings as a form, also if they were rejected, so that it can repair them.
+    /// Returns the newest stored settings as a form for an admin page. It also does so if they were rejected, so that the
+    /// page can repair them.
     ///
     /// The form never contains the value of a [`Secret`](crate::Secret) field. It also leaves out keys that the type ignores,
-    /// leased keys, the values of a rollout and an emergency override. While the settings do not fit the type, a value
-    /// that might be a secret has a placeholder too.
+    /// leased keys, the values of a rollout and an emergency override. While the settings do not fit the type, a value that
+    /// might be a secret has a placeholder too.
     ///
     /// # Errors
     ///
-    /// [`SaveError::Read`] if no majority answers, and [`SaveError::NoStore`] for a fixed configuration or a file.
+    /// * [`SaveError::Read`] if no majority answers, or if access is denied.
+    /// * [`SaveError::NoStore`] if the configuration is fixed or comes from a file.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example<T: serde::de::DeserializeOwned>(config: holdfast_client::Config<T>) -> Result<(), Box<dyn std::error::Error>> {
+    /// let form = config.form().await?;
+    /// let body = serde_json::to_string(&form)?; // {"settings": …, "base": …}
+    /// # Ok(()) }
+    /// ```
     pub async fn form(&self) -> Result<Form, SaveError> {
         self.editor()?.form().await
     }
 
-    /// Writes what was changed in a form, as one revision. `note` appears in the history. Values of
-    /// [`Secret`](crate::Secret) fields are stored as secrets.
+    /// Writes what was changed in a form, as one revision. `note` appears in the history. Values of [`Secret`](crate::Secret)
+    /// fields are stored as secrets.
     ///
-    /// A changed value goes to the key that it came from, and a new one to the layer of its group. A removed entry
-    /// takes all keys below it, also those for other roles and nodes. This configuration has the new settings when the call
-    /// returns, unless it has lost the cluster.
+    /// A changed value goes to the key that it came from, and a new one to the layer of its group. A removed entry takes all
+    /// keys below it, also those for other roles and nodes. This configuration has the new settings when the call returns,
+    /// unless it has lost the cluster.
+    ///
+    /// # Errors
+    ///
+    /// * [`SaveError::Conflict`] if settings were changed or deleted since the form was made.
+    /// * [`SaveError::Rejected`] if the configuration would reject the result, and [`SaveError::Field`] if a value cannot be
+    ///   stored as it is in the form. Show their message, which says what to correct.
+    /// * [`SaveError::TooManyKeys`] if the settings have more than 511 keys.
+    /// * [`SaveError::Read`] or [`SaveError::Write`] if no majority answers, or if the cluster refuses the request.
+    /// * [`SaveError::NoStore`] if the configuration is fixed or comes from a file.
+    ///
+    /// Nothing was written after an error, except perhaps after [`WriteError::Unknown`](crate::WriteError::Unknown).
+    ///
+    /// # Examples
     ///
     /// ```
     /// use holdfast_client::{Secret, testing::MemoryStore};
@@ -107,24 +131,33 @@ impl<T: DeserializeOwned> Config<T> {
     /// assert_ne!(config.form().await?.settings["password"], "hunter2");
     /// # Ok(()) }
     /// ```
-    ///
-    /// # Errors
-    ///
-    /// [`SaveError::Conflict`] if settings were changed or deleted since the form was made. [`SaveError::Rejected`] and
-    /// [`SaveError::Field`] name the field to correct. Nothing is written after any error, except as
-    /// [`WriteError::may_have_happened`](crate::WriteError::may_have_happened) says.
     pub async fn save(&self, form: &Form, note: impl Into<String>) -> Result<Saved, SaveError> {
         let revision = self.editor()?.save(form, note.into()).await?;
         Ok(self.after_write(revision).await)
     }
 
-    /// Saves the keys and secrets that the prefix had at an earlier revision, as a new revision. `form` only tells which
-    /// settings the person has seen. To undo the change at a revision, pass the revision before it.
+    /// Saves the keys and secrets that the prefix had at an earlier revision, as a new revision.
+    ///
+    /// `form` only tells which settings the person has seen. To undo the change at a revision, pass the revision before it.
+    /// [`Client::history`](crate::Client::history) lists the revisions.
     ///
     /// # Errors
     ///
-    /// As [`Config::save`]. [`SaveError::Read`] names the cause if the history no longer has that revision, or if one of
-    /// its secrets was destroyed.
+    /// Returns the errors of [`Config::save`]. [`SaveError::Read`] also names the cause if the history no longer has that
+    /// revision, or if one of its secrets was destroyed.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_client::Revision;
+    ///
+    /// # async fn example<T: serde::de::DeserializeOwned>(config: holdfast_client::Config<T>) -> Result<(), Box<dyn std::error::Error>> {
+    /// let form = config.form().await?;
+    /// let before = Revision::new(41).ok_or("there is no revision 0")?;
+    /// let saved = config.undo(&form, before, "undoes revision 42").await?;
+    /// println!("revision {} has the earlier settings", saved.revision);
+    /// # Ok(()) }
+    /// ```
     pub async fn undo(
         &self,
         form: &Form,

@@ -19,10 +19,10 @@ pub struct Place {
     pub(super) instance: Option<String>,
 }
 
-/// The entry that applies to a field.
+/// The entry that applies to a field of a configuration, from [`Place::choose`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct Chosen {
-    /// Its layer.
+    /// The layer to which the entry belongs.
     pub layer: Layer,
     /// The entry with its complete key.
     pub entry: Arc<Entry>,
@@ -45,12 +45,12 @@ impl Place {
         self
     }
 
-    /// The roles, in increasing priority.
+    /// Returns the roles of the service, in increasing priority.
     pub fn roles(&self) -> &[String] {
         &self.selector.roles
     }
 
-    /// The node.
+    /// Returns the name of the service's node, if one is set.
     pub fn node_name(&self) -> Option<&str> {
         self.selector.node.as_deref()
     }
@@ -62,8 +62,12 @@ impl Place {
         self
     }
 
-    /// Returns the entry that applies to each field under a prefix. Field names have their parts
-    /// joined with `/`. The keys of locks and elections are no fields. Fails if a key is neither a valid field nor an override.
+    /// Returns the entry that applies to each field under a prefix. Field names have their parts joined with `/`. The keys of
+    /// locks and elections are no fields.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`ConfigError::Key`] if a key is neither a valid field nor an override.
     pub fn choose(
         &self,
         prefix: &str,
@@ -76,7 +80,8 @@ impl Place {
         }
     }
 
-    /// Like [`Place::choose`], but leaves out the keys that are neither a valid field nor an override, and returns them.
+    /// Returns the entry that applies to each field under a prefix, and the keys that are neither a valid field nor an
+    /// override. [`Place::choose`] fails for such keys instead.
     pub fn choose_valid(
         &self,
         prefix: &str,
@@ -147,9 +152,9 @@ impl AsRef<Selector> for Place {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{key}: {why}")]
 pub struct InvalidKey {
-    /// The key.
+    /// The invalid key.
     pub key: Key,
-    /// The reason, and what to write instead.
+    /// What is wrong with the key, and what to write instead.
     pub why: &'static str,
 }
 

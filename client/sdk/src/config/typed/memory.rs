@@ -62,7 +62,8 @@ impl MemoryStore {
         Self::default()
     }
 
-    /// As [`Client::config`](crate::Client::config).
+    /// Prepares to read the keys under a prefix as the caller's type, as [`Client::config`](crate::Client::config) does
+    /// in a cluster.
     pub fn config<T>(&self, prefix: impl Into<String>) -> ConfigBuilder<T> {
         ConfigBuilder::new(Source::Memory(self.clone()), prefix.into())
     }
@@ -72,7 +73,7 @@ impl MemoryStore {
         self.put_all([(key, value)])
     }
 
-    /// Writes several values in one revision, and returns it.
+    /// Writes several values in one revision, and returns that revision.
     pub fn put_all(
         &self,
         values: impl IntoIterator<Item = (impl AsRef<str>, impl Into<Value>)>,

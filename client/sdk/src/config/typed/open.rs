@@ -35,7 +35,7 @@ use crate::{
     },
 };
 
-/// Settings of a [`Config`]. Created by [`Client::config`], or without a cluster by [`MemoryStore::config`].
+/// The options for opening a [`Config`]. Created by [`Client::config`], or without a cluster by [`MemoryStore::config`].
 #[must_use = "nothing is read before `open`"]
 pub struct ConfigBuilder<T> {
     source: Source,
@@ -70,8 +70,25 @@ pub(super) enum Source {
 pub(super) type Validator<T> = Box<dyn Fn(&T) -> Result<(), String> + Send + Sync>;
 
 impl Client {
-    /// Opens the configuration under a prefix as the caller's type. Field names start after the
-    /// prefix, which usually ends with `/`.
+    /// Prepares to read the keys under a prefix as the caller's type, and to follow their changes.
+    ///
+    /// Field names start after the prefix, which usually ends with `/`. Nothing is read before [`ConfigBuilder::open`],
+    /// which returns the errors.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// #[derive(serde::Deserialize)]
+    /// struct Billing {
+    ///     timeout_seconds: u64,     // the key billing/timeout_seconds
+    ///     currency: Option<String>, // the key billing/currency, which may be missing
+    /// }
+    ///
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let config = client.config::<Billing>("billing/").open().await?;
+    /// println!("{} s", config.load().timeout_seconds);
+    /// # Ok(()) }
+    /// ```
     pub fn config<T>(&self, prefix: impl Into<String>) -> ConfigBuilder<T> {
         ConfigBuilder::new(Source::Cluster(self.clone()), prefix.into())
     }
@@ -101,15 +118,34 @@ impl<T> ConfigBuilder<T> {
 }
 
 impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
-    /// Adds a role of this service or node: keys with `@role:NAME` apply to it. A later role has
-    /// priority over earlier ones.
+    /// Adds a role of this service or node, so that keys with `@role:NAME` apply to it.
+    ///
+    /// A key for a role has priority over the cluster-wide key, and a later role has priority over earlier ones.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use holdfast_client::testing::MemoryStore;
+    ///
+    /// #[derive(serde::Deserialize)]
+    /// struct Billing {
+    ///     workers: u32,
+    /// }
+    ///
+    /// let store = MemoryStore::new();
+    /// store.put("billing/workers", 4);
+    /// store.put("billing/workers@role:web", 16);
+    /// let config = store.config::<Billing>("billing/").role("web").open_blocking()?;
+    /// assert_eq!(config.load().workers, 16);
+    /// # Ok::<(), holdfast_client::ConfigError>(())
+    /// ```
     pub fn role(mut self, name: impl Into<String>) -> Self {
         self.place = self.place.role(name);
         self
     }
 
-    /// Sets the name of this node: keys with `@node:NAME` apply to it, with priority over those of
-    /// roles.
+    /// Sets the name of this node, so that keys with `@node:NAME` apply to it. Such keys have priority over those of all
+    /// [roles](Self::role).
     pub fn node(mut self, name: impl Into<String>) -> Self {
         self.place.selector.node = Some(name.into());
         self
@@ -118,6 +154,26 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
     /// Sets the defaults for fields without a key: any value that serializes to fields, such as a
     /// `T`, or the data that figment read from files and the environment
     /// (`figment.extract::<serde_json::Value>()?`).
+    ///
+    /// If the value does not serialize to fields, [`open`](Self::open) fails with [`ConfigError::Defaults`].
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// #[derive(serde::Deserialize, serde::Serialize)]
+    /// struct Billing {
+    ///     timeout_seconds: u64,
+    /// }
+    ///
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let config = client
+    ///     .config::<Billing>("billing/")
+    ///     .defaults(Billing { timeout_seconds: 30 })
+    ///     .allow_empty_start() // also before the first key is written
+    ///     .open()
+    ///     .await?;
+    /// # Ok(()) }
+    /// ```
     pub fn defaults(mut self, defaults: impl Serialize) -> Self {
         self.defaults = match serde_json::to_value(defaults) {
             Ok(json @ Json::Object(_)) => Ok(Some(json)),
@@ -137,8 +193,29 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
         self
     }
 
-    /// Checks each new state before it is used. The error is available in [`Config::status`], so it
-    /// must not contain secrets. A panic rejects the state, too.
+    /// Sets a function that checks each new state of the settings before the service gets it.
+    ///
+    /// If the function returns an error or panics, the state is rejected: a running service keeps its settings, and
+    /// [`open`](Self::open) fails unless a cache has valid ones. The error appears in [`Config::status`], so it must not
+    /// contain secrets. A second call replaces the function.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// #[derive(serde::Deserialize)]
+    /// struct Pool {
+    ///     min: u32,
+    ///     max: u32,
+    /// }
+    ///
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let config = client
+    ///     .config::<Pool>("pool/")
+    ///     .validate(|pool| if pool.min <= pool.max { Ok(()) } else { Err("min exceeds max") })
+    ///     .open()
+    ///     .await?;
+    /// # Ok(()) }
+    /// ```
     pub fn validate<E: fmt::Display>(
         mut self,
         check: impl Fn(&T) -> Result<(), E> + Send + Sync + 'static,
@@ -148,27 +225,69 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
         self
     }
 
-    /// Reveals the secrets that the type has fields for. `reason` is recorded in the audit log. Within `flatten` and enums,
-    /// it reveals all secrets that this identity may reveal, because the fields depend on the values.
+    /// Reveals the secrets for which the type has [`Secret`] fields. The audit log records `reason`.
+    ///
+    /// Without this call, no stored secret can be read into a field. The service needs a role with the rule
+    /// `read,reveal:PREFIX`. Within `flatten` and enums, all secrets that this identity may reveal are revealed, because
+    /// the fields depend on the values.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_client::Secret;
+    ///
+    /// #[derive(serde::Deserialize)]
+    /// struct Database {
+    ///     password: Secret<String>,
+    /// }
+    ///
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let config = client.config::<Database>("db/").reveal("billing starts").open().await?;
+    /// let settings = config.load();
+    /// let password: &str = settings.password.expose();
+    /// # Ok(()) }
+    /// ```
     pub fn reveal(mut self, reason: impl Into<String>) -> Self {
         let reason = reason.into();
         self.mirror.reveal = Some(MirrorReveal { reason });
         self
     }
 
-    /// How often to verify that the configuration is current, see [`MirrorOptions::check`].
+    /// Sets how often the configuration verifies that it is current. The default is 2 seconds; see
+    /// [`MirrorOptions::check`].
     pub fn check_every(mut self, check: Duration) -> Self {
         self.mirror.check = check;
         self
     }
 
-    /// Caches accepted states in a folder on this host, encrypted with a key derived from this
-    /// client's private key, and uses them when no server responds: see [`ConfigBuilder::start`].
-    /// Create the client with [`Client::lazy`], which needs no server either. Each service needs
-    /// its own folder. If a restart overlaps, the new process only reads the cache until the old
-    /// process has ended, and [`Config::status`] says so.
+    /// Keeps the accepted settings in a folder on this host, so that the service can start while no server responds.
+    ///
+    /// The cache is encrypted with a key derived from this client's private key. [`start`](Self::start) decides when it is
+    /// used. Create the client with [`Client::lazy`], which needs no server either.
+    ///
+    /// Each service needs its own folder. If a restart overlaps, the new process only reads the cache until the old process
+    /// has ended, and [`Config::status`] says so.
     ///
     /// Without this call, the client of an embedded replica keeps the last accepted state in the replica's folder.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_client::{Client, ClientOptions, Context};
+    ///
+    /// #[derive(serde::Deserialize)]
+    /// struct Billing {
+    ///     timeout_seconds: u64,
+    /// }
+    ///
+    /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+    /// let client = Client::lazy(&Context::discover()?, ClientOptions::default())?;
+    /// let config = client.config::<Billing>("billing/").cache("/var/lib/billing").open().await?;
+    /// if !config.status().confirmed {
+    ///     eprintln!("started with settings that may be out of date");
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub fn cache(mut self, folder: impl Into<PathBuf>) -> Self {
         let key = self.cache.take().and_then(|cache| cache.key);
         let folder = folder.into();
@@ -176,7 +295,8 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
         self
     }
 
-    /// The same with the caller's encryption key, such as a credential from the service manager.
+    /// Keeps the accepted settings in a [cache folder](Self::cache), encrypted with the caller's key, such as a credential
+    /// from the service manager. A client from [`Client::agent`] has no private key, so its cache needs this call.
     pub fn cache_with_key(self, folder: impl Into<PathBuf>, key: Secret<[u8; 32]>) -> Self {
         let mut this = self.cache(folder);
         if let Some(cache) = &mut this.cache {
@@ -192,19 +312,19 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
         self
     }
 
-    /// Sets the name of this process in `kvctl fleet`, which distinguishes it from others with the
-    /// same identity. Default: [`crate::default_instance`], which is stable across restarts. Set it
-    /// if several processes of one program run on one host.
+    /// Sets the name of this process in its [reports](crate::admin::FleetClient::list), which distinguishes it from others
+    /// with the same identity. Default: [`default_instance`](crate::admin::default_instance), which is stable across
+    /// restarts. Set it if several processes of one program run on one host.
     pub fn instance(mut self, name: impl Into<String>) -> Self {
         self.instance = Some(name.into());
         self
     }
 
-    /// Allows an emergency override in this file, as written by `kvctl override sign`. It has
-    /// priority over the store for a limited time, and works while all servers are down. The file
-    /// is checked at startup and every second. [`Config::status`], the reports and the log show
-    /// whether it is in use or was rejected. Use it together with [`ConfigBuilder::cache`], which
-    /// stores the identities that may sign.
+    /// Allows an emergency override in this file, as written by [`Override::sign`](crate::config::Override::sign).
+    ///
+    /// An override has priority over the store for a limited time, and works while all servers are down. The file is
+    /// checked at startup and every second. [`Config::status`], the reports and the log show whether the override is in use
+    /// or was rejected. Also set a [cache](Self::cache), which stores the identities that may sign.
     pub fn override_file(mut self, path: impl Into<PathBuf>) -> Self {
         self.override_file = Some(path.into());
         self
@@ -217,14 +337,55 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
         self
     }
 
-    /// Disables reports to the cluster.
+    /// Stops this configuration from reporting its revision to the cluster. The service then takes no part in rollouts.
     pub fn without_reports(mut self) -> Self {
         self.reports = false;
         self
     }
 
-    /// Loads the configuration and follows the cluster. Fails if there is none, or if it is
-    /// invalid, since a service must not start with a partial configuration.
+    /// Loads the settings, and follows their changes from then on.
+    ///
+    /// A service never starts with partial or invalid settings. With a [cache](Self::cache), it starts with the last
+    /// accepted settings if no server responds, or if the stored ones are invalid.
+    ///
+    /// # Errors
+    ///
+    /// If the stored settings cannot be used, and no cache replaces them:
+    ///
+    /// * [`ConfigError::Empty`] if the prefix has no keys, unless [that is allowed](Self::allow_empty_start), and
+    ///   [`ConfigError::PrefixLacksSlash`] if it should end with `/`.
+    /// * [`ConfigError::Field`] if a field is missing, or its value does not fit the type.
+    /// * [`ConfigError::Key`] or [`ConfigError::Clash`] if a key cannot be a field.
+    /// * [`ConfigError::Invalid`] or [`ConfigError::Panicked`] if the [validator](Self::validate) fails.
+    /// * [`ConfigError::Secret`] if a field needs a secret that was not [revealed](Self::reveal).
+    ///
+    /// If the settings cannot be read:
+    ///
+    /// * [`ConfigError::Denied`] if the access policy denies it. The cache is not used then.
+    /// * [`ConfigError::Read`] if no server delivers them and there is no cache, and [`ConfigError::Offline`] if there is a
+    ///   cache that cannot be used.
+    ///
+    /// If an option cannot work: [`ConfigError::Cache`], [`ConfigError::Defaults`] or [`ConfigError::OverrideAuthority`].
+    /// If a settings file cannot be read: [`ConfigError::File`].
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_client::ConfigError;
+    ///
+    /// #[derive(serde::Deserialize)]
+    /// struct Billing {
+    ///     timeout_seconds: u64,
+    /// }
+    ///
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// match client.config::<Billing>("billing/").open().await {
+    ///     Ok(config) => println!("{} s", config.load().timeout_seconds),
+    ///     Err(ConfigError::Field(error)) => eprintln!("correct the setting {}", error.field()),
+    ///     Err(other) => return Err(other.into()),
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub async fn open(self) -> Result<Config<T>, ConfigError> {
         match self.source.clone() {
             Source::Cluster(client) => self.open_in_cluster(client).await,
@@ -232,7 +393,13 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
         }
     }
 
-    /// Like [`ConfigBuilder::open`], without an async runtime: for `blocking::Client`, a [`MemoryStore`] or a file.
+    /// Loads the settings and follows their changes, without an async runtime. Use it with a `blocking::Client`, a
+    /// [`MemoryStore`] or a file.
+    ///
+    /// # Errors
+    ///
+    /// Returns the errors of [`open`](Self::open), and [`ConfigError::NotBlocking`] if the builder comes from an async
+    /// client.
     pub fn open_blocking(self) -> Result<Config<T>, ConfigError> {
         match self.source.clone() {
             #[cfg(feature = "blocking")]

@@ -7,15 +7,29 @@ use crate::{
 };
 
 impl TransitKey {
-    /// Encrypts again with the newest version, so that the older ones can be retired.
+    /// Encrypts the data of a ciphertext again with the newest version of the key, so that the older versions can be retired.
     ///
-    /// It first asks a majority which version that is. Concurrent calls share a question that has not been sent yet, so rewrap
-    /// many rows at a time.
+    /// The call first asks a majority which version that is. Concurrent calls share a question that has not been sent yet, so
+    /// rewrap many rows at a time.
     ///
     /// # Errors
     ///
-    /// [`TransitError::Read`] without a majority, [`TransitError::NotPossible`] while the newest version waits, and those of
-    /// [`Self::decrypt`]. Keep the old ciphertext then, and do not retire its version.
+    /// * [`TransitError::Read`] if no majority answers.
+    /// * [`TransitError::NotPossible`] while the newest version waits to become active.
+    /// * The errors of [`decrypt`](Self::decrypt) and [`encrypt`](Self::encrypt).
+    ///
+    /// After an error, keep the old ciphertext, and do not retire its version.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use futures::future::try_join_all;
+    ///
+    /// # async fn example(key: holdfast_client::transit::TransitKey, rows: Vec<(String, String)>) -> Result<(), Box<dyn std::error::Error>> {
+    /// let calls = rows.iter().map(|(id, ciphertext)| key.rewrap(ciphertext, id.as_bytes()));
+    /// let ciphertexts: Vec<String> = try_join_all(calls).await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn rewrap(
         &self,
         ciphertext: &str,

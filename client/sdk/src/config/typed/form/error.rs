@@ -12,21 +12,23 @@ pub enum SaveError {
         "the settings have changed since they were shown; nothing was saved, load them again and repeat your change"
     )]
     Conflict,
-    /// The configuration would reject the result.
+    /// The configuration would reject the settings that result from the form.
     #[error("{0}; nothing was saved")]
     Rejected(ConfigError),
     /// A field cannot be stored so that it reads back as it is in the form.
     #[error("{0}; nothing was saved")]
     Field(FieldError),
-    /// A save needs a condition for each key, and a transaction has only so many.
+    /// The settings have more keys than one save can check, because each key needs a condition in
+    /// its transaction.
     #[error(
         "the settings have {keys} keys, but a save can check only {max}; nothing was saved, divide them among several prefixes"
     )]
     #[non_exhaustive]
     TooManyKeys {
-        /// The keys below the prefix, before or after the save, or those that it writes and deletes.
+        /// The number of keys below the prefix, before or after the save, or of the keys that the
+        /// save writes and deletes.
         keys: usize,
-        /// The limit.
+        /// The largest number of keys that a save can check.
         max: usize,
     },
     /// The configuration is fixed, or comes from a file.
