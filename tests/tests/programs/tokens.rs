@@ -10,7 +10,7 @@ use serde_json::Value as Json;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "ci: slow"]
-async fn only_a_token_that_machines_still_use_is_reported_before_it_expires() {
+async fn only_a_token_that_machines_still_use_is_reported_until_it_is_revoked() {
     let options = ClusterOptions {
         nodes: 1,
         ..ClusterOptions::default()
@@ -40,6 +40,15 @@ async fn only_a_token_that_machines_still_use_is_reported_before_it_expires() {
 
     let reported = || admin.finding("token-expiring");
     let finding = wait::until("a finding", TIMEOUT, reported).await.unwrap();
+    assert_eq!(finding["subject"], in_use["id"]);
+    let expired = || async {
+        let finding = reported().await.expect("the finding lasts");
+        finding
+            .to_string()
+            .contains("has expired")
+            .then_some(finding)
+    };
+    let finding = wait::until("its expiry", TIMEOUT, expired).await.unwrap();
     assert_eq!(finding["subject"], in_use["id"]);
     admin.follow_advice(&finding).await.success();
     assert_eq!(admin.finding("token-expiring").await, None::<Json>);

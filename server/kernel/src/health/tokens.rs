@@ -1,4 +1,4 @@
-//! Enrolment tokens that expire soon, although machines still use them.
+//! Enrolment tokens that expire soon or have expired, although machines still use them.
 
 use std::collections::HashSet;
 
@@ -27,20 +27,23 @@ pub(super) fn findings(state: &State, now: Timestamp) -> Vec<Finding> {
     due.iter().map(|token| finding(token, now_ms)).collect()
 }
 
-/// Whether it can be used, and is in the last third of its time, at most for [`MAX_NOTICE_MS`].
+/// Whether only its time limits it, and that is over or in its last third, with at most [`MAX_NOTICE_MS`] left.
 fn is_due(token: &v1::EnrolmentToken, now_ms: u64) -> bool {
-    let is_usable = token.revoked_at_ms == 0 && token.used < token.uses && !token.sign_in;
+    let has_uses = token.revoked_at_ms == 0 && token.used < token.uses && !token.sign_in;
     let lifetime_ms = token.expires_at_ms.saturating_sub(token.created_at_ms);
     let left_ms = token.expires_at_ms.saturating_sub(now_ms);
-    is_usable && left_ms > 0 && left_ms < MAX_NOTICE_MS.min(lifetime_ms / 3)
+    has_uses && left_ms < MAX_NOTICE_MS.min(lifetime_ms / 3)
 }
 
 fn finding(token: &v1::EnrolmentToken, now_ms: u64) -> Finding {
     let id = format!("{:016x}", token.id);
+    let (end, when) = match token.expires_at_ms.saturating_sub(now_ms) {
+        0 => ("has expired".to_owned(), "now"),
+        left_ms => (format!("expires in {}", days(left_ms)), "then"),
+    };
     let description = format!(
-        "the enrolment token {id} for the roles {} expires in {}, and machines still use it; then no new one can enrol",
+        "the enrolment token {id} for the roles {} {end}, and machines still use it; {when} no new one can enrol",
         token.roles.join(", "),
-        days(token.expires_at_ms - now_ms)
     );
     let solution =
         format!("kvctl identity token revoke {id} # after new machines have got another token");
