@@ -1,6 +1,6 @@
 //! A volume to which Kubernetes has given a group write access, as it does for the `fsGroup` of a pod.
 
-use std::{fs, os::unix::fs::PermissionsExt as _};
+use std::{fs, os::unix::fs::PermissionsExt as _, path::Path};
 
 use holdfast_tests::harness::{Agent, program};
 use tokio::process::Command;
@@ -30,6 +30,13 @@ fn mode(agent: &Agent, path: &str) -> u32 {
     fs::metadata(agent.join(path)).map_or(0, |it| it.permissions().mode() & 0o7777)
 }
 
+/// Also anything below it.
+fn is_writable_by_group(path: &Path) -> bool {
+    let mut inside = fs::read_dir(path).into_iter().flatten().flatten();
+    fs::metadata(path).is_ok_and(|it| it.permissions().mode() & 0o020 != 0)
+        || inside.any(|entry| is_writable_by_group(&entry.path()))
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_agent_resets_its_own_folders_and_keeps_updating_the_set() {
     let (cluster, client) = one_node().await;
@@ -38,6 +45,11 @@ async fn the_agent_resets_its_own_folders_and_keeps_updating_the_set() {
     agent.write("state/apps/other/file", "").unwrap();
     agent.start().unwrap();
     until("the hook", || agent.read("hook.log") == "ran\n").await;
+    put(&client, &[("shop/mode", "ajar")]).await;
+    until("a second version", || {
+        agent.read("hook.log") == "ran\nran\n"
+    })
+    .await;
     agent.kill();
     open_to_group(&agent, "state shop").await;
     let of_app = mode(&agent, "state/apps/other");
@@ -53,6 +65,8 @@ async fn the_agent_resets_its_own_folders_and_keeps_updating_the_set() {
     ];
     let are_reset = || modes.iter().all(|(path, bits)| mode(&agent, path) == *bits);
     until("the modes of the settings", are_reset).await;
+    let is_closed = || !is_writable_by_group(&agent.join("shop"));
+    until("the end of all write access", is_closed).await;
     assert_eq!(mode(&agent, "state") & 0o022, 0);
     assert_eq!(mode(&agent, "state/apps/other"), of_app);
     put(&client, &[("shop/mode", "closed")]).await;

@@ -79,33 +79,34 @@ pub(super) fn is_writable_by_others(_file: &Path) -> bool {
 /// other content may serve other programs, and an empty one that everyone can write is the top of a volume.
 pub(super) fn needs_reset(root: &Directory, access: Access) -> Result<bool, InstallError> {
     let found = root.access()?;
-    let is_exposed = found.mode & OTHERS_WRITE & !access.mode != 0;
     let is_owned = found.owner.uid == access.owner.uid && found.mode & STICKY == 0;
-    if cfg!(windows) || !is_exposed || !is_owned {
+    if !is_exposed(found, access) || !is_owned {
         return Ok(false);
     }
     let is_unused = root.names()?.is_empty() && !found.is_world_writable();
-    Ok(is_unused || !own_versions(root, access)?.is_empty())
+    Ok(is_unused || has_own_version(root, access)?)
 }
 
-/// Gives the folder of a set and its versions the owner and the mode of the settings.
+/// Gives the folder of a set the owner and the mode of the settings. Its versions stay exposed, so the next installation deletes them.
 pub(super) fn reset_set(root: &Directory, access: Access) -> Result<(), InstallError> {
     root.set_access(access)?;
     tracing::warn!(path = %root.path().display(), "others could write to this folder; it has the mode of the settings again");
-    own_versions(root, access)?
-        .iter()
-        .try_for_each(|version| version.set_access(access))
+    Ok(())
 }
 
-fn own_versions(root: &Directory, access: Access) -> Result<Vec<Directory>, InstallError> {
+/// Whether others can write to a folder against the settings.
+pub(super) fn is_exposed(found: Access, wanted: Access) -> bool {
+    !cfg!(windows) && found.mode & OTHERS_WRITE & !wanted.mode != 0
+}
+
+fn has_own_version(root: &Directory, access: Access) -> Result<bool, InstallError> {
     let is_own = |entry: Entry| entry.is_dir() && entry.access.owner.uid == access.owner.uid;
-    let mut versions = Vec::new();
     for name in root.names()? {
         if serial_of(&name).is_some() && root.stat(&name)?.is_some_and(is_own) {
-            versions.push(root.enter(&name)?);
+            return Ok(true);
         }
     }
-    Ok(versions)
+    Ok(false)
 }
 
 /// The state may also contain the folders of sets, and the state of apps.

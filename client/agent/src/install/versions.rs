@@ -17,6 +17,8 @@ pub(crate) struct Staged {
     staging: String,
     version: String,
     is_watched: bool,
+    /// Of the folders, by the settings.
+    access: Access,
 }
 
 pub(super) fn stage(
@@ -67,6 +69,7 @@ pub(super) fn stage(
         staging,
         version,
         is_watched: settings.watched,
+        access,
     })
 }
 
@@ -96,7 +99,20 @@ impl Staged {
             watched::update(root, &self.version, watched::WATCHED)?;
         }
         let previous = previous.and_then(|previous| previous.file_name().map(OsStr::to_owned));
+        self.delete_exposed_versions()?;
         delete_old_versions(root, &self.version, previous.as_deref(), keep)
+    }
+
+    /// Others may have changed them, and can read their secrets.
+    fn delete_exposed_versions(&self) -> Result<(), InstallError> {
+        let is_exposed =
+            |found: Entry| found.is_dir() && own_folders::is_exposed(found.access, self.access);
+        for name in self.root.names()? {
+            if serial_of(&name).is_some() && self.root.stat(&name)?.is_some_and(is_exposed) {
+                delete(&self.root, &name)?;
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn discard(self) -> Result<(), InstallError> {
