@@ -38,10 +38,20 @@ services:
       - shop-files:/srv/holdfast
     depends_on:
       setup: { condition: service_completed_successfully }
+    # Asks /readyz without curl, and prints the reason for a failure.
     healthcheck:
-      test: test -e /srv/holdfast/shop/current/password
+      test:
+        - CMD
+        - bash
+        - -ec
+        - |
+          exec 3<>/dev/tcp/127.0.0.1/7202
+          printf 'GET /readyz HTTP/1.0\r\n\r\n' >&3
+          answer=$$(tail -n 1 <&3)
+          echo "$$answer"
+          [ "$$answer" = ok ]
       interval: 5s
-      start_period: 2m
+      start_period: 1m
     read_only: true
     restart: unless-stopped
 
@@ -60,7 +70,8 @@ services:
         done
     volumes: ["shop-files:/srv/holdfast:ro"]
     depends_on:
-      shop-agent: { condition: service_healthy }
+      # If the sidecar stays unhealthy, the service still starts with the last files.
+      shop-agent: { condition: service_healthy, required: false }
     read_only: true
     restart: unless-stopped
 

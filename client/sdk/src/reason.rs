@@ -272,7 +272,7 @@ pub(crate) fn describe(status: &Status) -> String {
 /// The advice for a server with a certificate from another CA.
 const OTHER_CA_ADVICE: &str = "; the server belongs to another cluster than the context: if the \
      cluster was restored from a backup, use the context that `kvd restore` wrote; if its CA was \
-     replaced, ask an operator for a new certificate (`kvctl identity issue`)";
+     replaced or it was founded anew, ask an operator for a new certificate (`kvctl identity issue`)";
 
 /// The revision that the server found.
 pub(crate) fn found(status: &Status) -> Option<Revision> {

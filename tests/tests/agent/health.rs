@@ -4,7 +4,9 @@ use std::{fs, os::unix::net::UnixDatagram, path::Path, time::Duration};
 
 use holdfast_client::Client;
 use holdfast_tests::harness::{
-    Agent, Cluster, ClusterOptions, binaries, http, ports, program::run, wait,
+    Agent, Cluster, ClusterOptions, Process, binaries, http, ports,
+    program::{kvd, run},
+    wait,
 };
 use rustix::process::Signal;
 
@@ -71,6 +73,41 @@ async fn metric(address: &str, name: &str) -> f64 {
         .unwrap_or_else(|| panic!("no {name} in {page}"))
         .parse()
         .unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn another_cluster_ends_readiness_but_silence_does_not() {
+    let (mut cluster, client) = one_node().await;
+    crate::put(&client, &[("web/text", "old")]).await;
+    let (mut agent, listen) = agent(&cluster, SETTINGS);
+    agent.start().unwrap();
+    page(&listen, "/readyz", &["200 OK"]).await;
+    let is_cached = r#"holdfast_agent_prefixes{kept="true"} 1"#;
+    page(&listen, "/metrics", &[is_cached]).await;
+    cluster.kill_all();
+    agent.kill();
+    agent.start().unwrap();
+    page(&listen, "/readyz", &["200 OK"]).await;
+
+    let folder = cluster.folder().join("new");
+    let dir = folder.to_str().unwrap();
+    kvd(&["init", "--dir", dir, "--listen", cluster.address(0)])
+        .await
+        .success();
+    let mut command = std::process::Command::new(binaries::kvd());
+    let mut other =
+        Process::spawn(command.args(["run", "--dir", dir]), &folder.join("log")).unwrap();
+    let refused = ["503 ", "another cluster", "restore a backup"];
+    page(&listen, "/readyz", &refused).await;
+    agent.kill();
+    agent.start().unwrap();
+    page(&listen, "/readyz", &refused).await;
+    page(&listen, "/healthz", &["200 OK"]).await;
+    assert_eq!(agent.read("web/current/file"), "old");
+
+    other.kill();
+    cluster.run(0).unwrap();
+    page(&listen, "/readyz", &["200 OK"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

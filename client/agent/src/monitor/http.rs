@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `/metrics` | metrics of the sets in the Prometheus text format |
 //! | `/healthz` | 200 while the process responds, and a line for each certificate |
-//! | `/readyz` | 200 if all sets are installed and no hook fails; otherwise 503 with a line for each problem |
+//! | `/readyz` | 200 if all sets are installed, no hook fails and no other cluster answers; otherwise 503 with a line for each problem |
 //! | `/services/NAME` | 200 if this node holds the service and it is healthy; otherwise 503 |
 //!
 //! Plain HTTP without authentication, as in `kvd`. Responses contain no keys and values,
@@ -101,7 +101,7 @@ fn router(health: Health, mirrors: Arc<MirrorPool>, services: Activities) -> Rou
         )
         .route(
             "/readyz",
-            get(async |State(shared): State<Shared>| readiness(&shared.health.not_ready())),
+            get(async |State(shared): State<Shared>| readiness(&shared)),
         )
         .route(
             "/services/{name}",
@@ -126,9 +126,16 @@ fn health_page(health: &Health) -> String {
     lines.map(|line| line + "\n").collect()
 }
 
-fn readiness(not_ready: &[String]) -> (StatusCode, String) {
-    match not_ready {
+fn readiness(shared: &Shared) -> (StatusCode, String) {
+    let mut not_ready = shared.health.not_ready();
+    if shared.mirrors.meets_other_cluster() {
+        not_ready.push(OTHER_CLUSTER.to_owned());
+    }
+    match not_ready.as_slice() {
         [] => (StatusCode::OK, "ok\n".to_owned()),
         lines => (StatusCode::SERVICE_UNAVAILABLE, lines.join("\n") + "\n"),
     }
 }
+
+const OTHER_CLUSTER: &str = "the servers belong to another cluster, so the agent keeps its last state and gets no changes; \
+    restore a backup with `kvd restore --keep-identity`, or give the agent an identity of the new cluster and an empty state";

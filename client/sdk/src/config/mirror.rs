@@ -338,6 +338,18 @@ impl Mirror {
         self.shared.is_reverted()
     }
 
+    /// Whether a server of another cluster has answered, and its own cluster has not since. For the agent.
+    #[doc(hidden)]
+    pub fn meets_other_cluster(&self) -> bool {
+        matches!(
+            self.shared.problem.borrow().as_deref(),
+            Some(WatchError::Refused {
+                reason: Reason::WrongCluster,
+                ..
+            })
+        )
+    }
+
     /// Subscribes to changes of keys, and with [`crate::MirrorOptions::reveal`] also of revealed
     /// secrets.
     ///

@@ -60,6 +60,9 @@ docker() {
     if [ "$1" = compose ]; then docker-compose "${@:2}"; else podman "$@"; fi
 }
 has_password() { [ "$(docker compose exec shop cat /srv/holdfast/shop/current/password)" = "$1" ]; }
+sidecar_reports() {
+    ! podman healthcheck run holdfast-shop-agent-1 && [[ $(podman inspect --format '{{json .State.Health}}' holdfast-shop-agent-1) = *"$1"* ]]
+}
 has_members() { [ "$(docker compose exec n1 kvctl member list | grep -c ' voter ')" = "$1" ]; }
 
 # Podman leaves this to the timers of systemd.

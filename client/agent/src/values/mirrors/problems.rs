@@ -40,6 +40,13 @@ impl MirrorPool {
         problems
     }
 
+    /// Whether the values stay as they are, because another cluster answers in place of the agent's own.
+    pub(crate) fn meets_other_cluster(&self) -> bool {
+        let cells = self.cells();
+        let mut open = cells.iter().filter_map(|cell| cell.get());
+        open.any(|pooled| pooled.mirror().meets_other_cluster())
+    }
+
     pub(super) fn note_attempt(&self, prefix: &str, error: Option<&ReadError>) {
         let mut failures = self.failures.lock();
         match error {
