@@ -4056,6 +4056,9 @@ pub struct NodeReport {
     /// listed addresses of voters that run with another cluster secret
     #[prost(string, repeated, tag = "38")]
     pub other_secret: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// listed addresses at which the cluster has no member
+    #[prost(string, repeated, tag = "39")]
+    pub not_joined: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A client whose certificate was refused in the last minutes.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -90,7 +90,7 @@ impl Embedded {
                 let advice = match argument {
                     "name" => "a member keeps its name, so pass that one",
                     "etcd" => "change it in node.toml",
-                    _ => "only `Embedded::cluster` changes its address",
+                    _ => "only a start with the list of the replicas changes its address",
                 };
                 overruled.push(format!(
                     "`{argument}` is {given}, but the folder has {kept}; {advice}"
@@ -130,7 +130,8 @@ async fn follow_list(
 ) -> Result<(), EmbeddedError> {
     follow_address(replica, dir)?;
     let is_minority = !list.is_majority(dir.last_members().len());
-    if !dir.has_log() || (is_minority && sees_other_cluster(list, dir).await) {
+    // Also after a restore that keeps the identity, whose folder begins with a log: the old cluster may still run.
+    if dir.is_first_start() || (is_minority && sees_other_cluster(list, dir).await) {
         dir.set_awaits_majority(true)?;
     }
     Ok(())

@@ -87,6 +87,7 @@ pub const IDS: &[&str] = &[
     "ca-rotation",
     "recovered-elsewhere",
     "replicas-split",
+    "replica-missing",
     "member-unlisted",
     "argument-ignored",
     "secret-differs",

@@ -76,6 +76,16 @@ impl NodeContext {
         status.problem().map_or(Ok(()), Err)
     }
 
+    /// The listed addresses at which the cluster has no member.
+    pub(crate) fn not_joined(&self) -> Vec<String> {
+        let members = self.read(members);
+        let others = self.listed.iter().flat_map(|listed| listed.list.others());
+        others
+            .filter(|address| members.iter().all(|member| member.address != **address))
+            .cloned()
+            .collect()
+    }
+
     /// Changes what the folder remembers. The node also works without that.
     pub(crate) fn remember(&self, change: impl FnOnce(&mut Starts)) {
         if let Err(error) = self.dir.update_starts(change) {

@@ -16,6 +16,7 @@ pub(super) fn findings(status: &v1::StatusResponse) -> Vec<Finding> {
         if let Some(report) = &row.report {
             findings.extend(ignored(&member.name, report));
             findings.extend(other_secret(&member.name, report));
+            findings.extend(report.not_joined.iter().map(|it| not_joined(it)));
         }
         if reports().any(|report| report.unlisted.contains(&member.id)) {
             findings.push(unlisted(member));
@@ -46,6 +47,18 @@ fn other_secret(name: &str, report: &v1::NodeReport) -> Option<Finding> {
     (!report.other_secret.is_empty()).then_some(finding)
 }
 
+fn not_joined(address: &str) -> Finding {
+    Finding::new(
+        "replica-missing",
+        Warning,
+        address,
+        format!(
+            "{address} is in the list of the replicas, but is no member, so the data has fewer copies than the list says"
+        ),
+        "start its replica with an empty folder, or take it off all lists",
+    )
+}
+
 fn unlisted(v1::Member { name, address, .. }: &v1::Member) -> Finding {
     Finding::new(
         "member-unlisted",
@@ -55,7 +68,9 @@ fn unlisted(v1::Member { name, address, .. }: &v1::Member) -> Finding {
             "{name} ({address}) is not in the list of the replicas, but still counts as a voter; give all replicas the same \
              list, and if {name} is gone for good, remove it"
         ),
-        format!("kvctl member remove {name} # or in a program: client.cluster().remove"),
+        format!(
+            "kvctl member remove {name} # if it is gone for good (a program calls `client.cluster().remove`)"
+        ),
     )
 }
 

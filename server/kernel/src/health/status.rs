@@ -331,6 +331,7 @@ fn own_report(context: &NodeContext) -> v1::NodeReport {
         list_problem: list_status.problem().unwrap_or_default(),
         unlisted: list_status.unlisted,
         other_secret: list_status.other_secret,
+        not_joined: context.not_joined(),
         ignored_arguments: context.read(|state| context.program.ignored_arguments(state)),
         exposes_context: dir.exposes_context(),
         reads: context.observed.traffic.reads(),
