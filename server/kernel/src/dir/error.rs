@@ -44,7 +44,7 @@ pub enum DirError {
     },
     /// There is no node in it.
     #[error(
-        "there is no node in {path}; create one with `kvd init --dir` or `kvd join --dir`, or with `Embedded::start` or `Embedded::restore`"
+        "there is no node in {path}; create one with `kvd init --dir` or `kvd join --dir` (a program calls `Embedded::start` or `Embedded::restore`)"
     )]
     Missing {
         /// The folder.
@@ -52,8 +52,8 @@ pub enum DirError {
     },
     /// It already has a node.
     #[error(
-        "{path} already contains node {name} of cluster {cluster}; start it with `kvd run --dir` or \
-         `Embedded::start`, or give another folder"
+        "{path} already contains node {name} of cluster {cluster}; start it with `kvd run --dir` \
+         (a program calls `Embedded::start`), or give another folder"
     )]
     Occupied {
         /// The folder.
@@ -65,8 +65,8 @@ pub enum DirError {
     },
     /// The command that creates the folder was interrupted.
     #[error(
-        "`kvd {maker}` was interrupted in {path}; run that command again to finish, \
-         or `Embedded::{}` in a program, or delete the folder and start over",
+        "`kvd {maker}` was interrupted in {path}; run that command again to finish \
+         (a program calls `Embedded::{}`), or delete the folder and start over",
         if *maker == Maker::Restore { "restore" } else { "start" }
     )]
     Unfinished {
@@ -109,7 +109,7 @@ restore the folder of this node"
     #[error(
         "the data of node {name} is missing in {path}; the node must not start again with id {id}, because it \
          could vote twice in one term. Restore the folder, or run `kvctl member remove {name}` and \
-         `kvd join` with a new folder; a program calls `Embedded::replace` with an empty folder"
+         `kvd join` with a new folder (a program with an empty folder calls `Embedded::replace`)"
     )]
     LostData {
         /// The data folder.
@@ -150,6 +150,17 @@ restore the folder of this node"
         path: PathBuf,
         /// The folder of the other node.
         outer: PathBuf,
+    },
+    /// It has no node, but a folder in it has one.
+    #[error(
+        "{path} is not a node's folder, but {inner} is; nothing was changed; to start that node, give its folder, \
+         and for a new node give an empty or new folder"
+    )]
+    Above {
+        /// The folder.
+        path: PathBuf,
+        /// The folder of the node.
+        inner: PathBuf,
     },
 }
 

@@ -363,6 +363,7 @@ fn inspect(path: &Path) -> Result<Found, DirError> {
     }
     let mut names: Vec<String> = entries
         .filter_map(Result::ok)
+        .filter(|entry| !is_empty_folder(entry))
         .map(|entry| entry.file_name().to_string_lossy().into_owned())
         .filter(|name| !["lost+found", LOCK, "unfinished.toml.new"].contains(&name.as_str()))
         .filter(|name| !OPERATOR_FILES.contains(&name.as_str()))
@@ -376,10 +377,17 @@ fn inspect(path: &Path) -> Result<Found, DirError> {
     })
 }
 
+/// Nobody's data is in it. A node that has only waited for its cluster leaves one.
+fn is_empty_folder(entry: &fs::DirEntry) -> bool {
+    entry.file_type().is_ok_and(|kind| kind.is_dir())
+        && fs::read_dir(entry.path()).is_ok_and(|mut inside| inside.next().is_none())
+}
+
 fn foreign(path: &Path, names: Vec<String>) -> DirError {
-    DirError::Foreign {
-        path: path.to_owned(),
-        names,
+    let path = path.to_owned();
+    match nested::node_inside(&path) {
+        Some(inner) => DirError::Above { path, inner },
+        None => DirError::Foreign { path, names },
     }
 }
 

@@ -2,9 +2,12 @@
 //!
 //! Whoever names such a folder most likely means the node above it. An empty cluster in its place would hide that mistake.
 
-use std::path::Path;
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+};
 
-use super::{CONFIGURATION, DirError, TLS, create::UNFINISHED};
+use super::{CONFIGURATION, DirError, TLS, create::UNFINISHED, files};
 
 /// Fails if `path` has no node yet, and a folder above it has one. `path` need not exist.
 pub fn refuse_nested(path: &Path) -> Result<(), DirError> {
@@ -12,6 +15,12 @@ pub fn refuse_nested(path: &Path) -> Result<(), DirError> {
         return Ok(());
     }
     let absolute = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    let mut missing = absolute.ancestors().take_while(|it| !it.exists());
+    // Once its missing folders are created, such a path leads to a place that no check has seen, even to a node.
+    if missing.any(|it| it.ends_with("..")) {
+        let why = "it has `..` after a folder that is not there; give the path without `..`";
+        return Err(files::failed("could not use", path)(io::Error::other(why)));
+    }
     let existing = absolute.ancestors().find_map(|it| it.canonicalize().ok());
     let own = absolute.canonicalize().ok();
     let folders = existing.iter().flat_map(|it| it.ancestors());
@@ -23,6 +32,12 @@ pub fn refuse_nested(path: &Path) -> Result<(), DirError> {
         }),
         None => Ok(()),
     }
+}
+
+/// The first folder directly in `path` that has a node.
+pub(super) fn node_inside(path: &Path) -> Option<PathBuf> {
+    let entries = fs::read_dir(path).ok()?.flatten();
+    entries.map(|it| it.path()).filter(|it| has_node(it)).min()
 }
 
 /// Also an unfinished one. Other programs may have a `node.toml` too.
