@@ -21,12 +21,7 @@ pub fn invalid(message: impl std::fmt::Display) -> Status {
 /// What a replicated command answered instead of doing it.
 #[doc(hidden)]
 pub fn refused(refusal: &Refusal) -> Status {
-    let mut message = refusal.to_string();
-    // The text of a refusal is part of the replicated state, and so cannot change.
-    if refusal.reason == refusal::Reason::NoKeyring {
-        message.push_str(", or call `Embedded::recovery_secret` in a program with a replica");
-    }
-    let mut status = Reason::from(refusal.reason).status(message);
+    let mut status = Reason::from(refusal.reason).status(refusal.to_string());
     let metadata = status.metadata_mut();
     if refusal.reason == refusal::Reason::Conflict {
         metadata.insert(FOUND, number(refusal.found));

@@ -1,7 +1,11 @@
 //! Sets up structured logs on standard error, and metrics.
 
-use std::{io::IsTerminal, str::FromStr};
+use std::{
+    io::{self, IsTerminal, Write},
+    str::FromStr,
+};
 
+use holdfast_model::advice::without_calls;
 use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, PrometheusHandle};
 use tracing_subscriber::{EnvFilter, filter::ParseError, util::TryInitError};
 
@@ -36,8 +40,8 @@ pub fn start_logs(level: &LogLevel, format: LogFormat) -> Result<(), TelemetryEr
     use tracing_subscriber::util::SubscriberInitExt;
     let logs = tracing_subscriber::fmt()
         .with_env_filter(level.filter())
-        .with_writer(std::io::stderr)
-        .with_ansi(std::io::stderr().is_terminal())
+        .with_writer(|| OperatorLog)
+        .with_ansi(io::stderr().is_terminal())
         // The node must keep running if standard error is closed.
         .log_internal_errors(false);
     match format {
@@ -53,6 +57,21 @@ pub fn start_metrics() -> Result<PrometheusHandle, TelemetryError> {
         .set_buckets_for_metric(Matcher::Suffix("_seconds".to_owned()), &SECONDS)?
         .install_recorder()?;
     Ok(handle)
+}
+
+/// Standard error, without the advice for programs that embed a node. Each write is a whole record.
+struct OperatorLog;
+
+impl Write for OperatorLog {
+    fn write(&mut self, record: &[u8]) -> io::Result<usize> {
+        let text = without_calls(&String::from_utf8_lossy(record));
+        io::stderr().write_all(text.as_bytes())?;
+        Ok(record.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        io::stderr().flush()
+    }
 }
 
 impl LogLevel {

@@ -59,8 +59,8 @@ pub enum EmbeddedError {
     #[error(
         "{} is a copy from another cluster, because its secret and all addresses of its list have changed; no other node was \
          contacted. If it is the original, first start it with the new secret and its earlier addresses. To make a copy a cluster \
-         of its own, run `kvd recover` on it, and start the other replicas with empty folders; a program calls `Embedded::recover` \
-         instead, which acts unless the previous start has called it too",
+         of its own, run `kvd recover` on it (a program that has not done so at its previous start calls `Embedded::recover`), \
+         and start the other replicas with empty folders",
         .0.display()
     )]
     Copy(PathBuf),
@@ -72,8 +72,8 @@ pub enum EmbeddedError {
     NoList,
     /// A restore would create a second cluster beside the one at this address.
     #[error(
-        "a cluster still runs at {0}; nothing was restored; join it with `Embedded::start` or `Embedded::replace`, or first stop \
-         its replicas and move their folders away"
+        "a cluster still runs at {0}; nothing was restored; join it (a program calls `Embedded::start` or `Embedded::replace`), \
+         or first stop its replicas and move their folders away"
     )]
     ClusterRuns(String),
     /// The folder was restored from one backup, and the file is not that backup.
@@ -129,7 +129,7 @@ pub enum BootstrapError {
     TooMany(usize),
     /// This replica is not in the list.
     #[error(
-        "{own} is not among the addresses of the replicas ({peers}); pass one of them to `listen` or `advertise`, and use the same list everywhere"
+        "{own} is not among the addresses of the replicas ({peers}); listen on one of them or advertise it, and use the same list everywhere"
     )]
     NotListed {
         /// The address of this replica.
@@ -140,8 +140,8 @@ pub enum BootstrapError {
     /// A listed address belongs to a cluster that the secret does not identify.
     #[error(
         "{peer} serves a cluster that does not match the bootstrap secret; use the same secret everywhere. If the cluster CA was \
-         replaced, pass a token of `kvctl member token` to `kvd join`; a program passes one of `client.cluster().create_token` to \
-         `Embedded::join`"
+         replaced, pass a token of `kvctl member token` to `kvd join` (a program passes one of `client.cluster().create_token` to \
+         `Embedded::join`)"
     )]
     OtherSecretOrCa {
         /// The address at which that cluster answers.

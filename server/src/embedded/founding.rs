@@ -40,7 +40,7 @@ pub(super) fn next_step(list: &ReplicaList, own: &Stage, before: &Answers, now: 
         let Some(Stage::Empty { start }) = stage else {
             return Step::Wait(format!(
                 "{address} knows of a cluster, but no listed replica has its data, so it needs a recovery: bring a folder \
-                 back, or call `Embedded::restore` or run `kvd restore` on one replica. To found a new cluster, empty all folders"
+                 back, or run `kvd restore` on one replica (a program calls `Embedded::restore`). To found a new cluster, empty all folders"
             ));
         };
         starts.push(*start);
@@ -88,8 +88,8 @@ fn join_existing(list: &ReplicaList, answers: &Answers) -> Option<Step> {
     }
     let mut admitting = Vec::new();
     let mut chosen = None;
-    let mut why = "has no majority; start its other replicas. If they have lost their folders, it needs a recovery: call \
-                   `Embedded::recover` or run `kvd recover` on a replica that has its folder";
+    let mut why = "has no majority; start its other replicas. If they have lost their folders, it needs a recovery: run \
+                   `kvd recover` on a replica that has its folder (a program calls `Embedded::recover`)";
     for address in members {
         if let Answer::Replica(greeting) = &answers[*address]
             && let Stage::Member(cluster) = &greeting.stage

@@ -116,7 +116,12 @@ fn remove_tools(headers: &mut HeaderMap) {
     if headers.contains_key(MESSAGE)
         && let Some(status) = Status::from_header_map(headers)
     {
-        let reworded = Status::new(status.code(), without_tools(status.message()));
+        let mut message = without_tools(status.message());
+        // Only here is the caller known to embed the node.
+        if Reason::NoKeyring.is_of(&status) {
+            message += " (a program calls `Embedded::recovery_secret`)";
+        }
+        let reworded = Status::new(status.code(), message);
         // Cannot fail: the message is percent-encoded.
         drop(reworded.add_header(headers));
     }

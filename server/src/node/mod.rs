@@ -267,7 +267,7 @@ impl Node {
                 .map_or_else(String::new, |(_, address)| configuration.etcd_url(*address)),
         }));
         if if_removed == IfRemoved::Fail {
-            context.program.set_without_unit();
+            context.program.set_embedding();
         }
         let is_only_voter = context.replica.status().voters == [context.id].into();
         context

@@ -71,6 +71,23 @@ impl Site {
         wait::until(words, TIMEOUT, says).await.unwrap();
     }
 
+    async fn until_logged(&self, node: usize, words: &str) -> String {
+        let logged = || async {
+            let log = fs::read_to_string(self.folder.join(format!("n{node}.log")));
+            log.ok().filter(|log| log.contains(words))
+        };
+        wait::until(words, TIMEOUT, logged).await.unwrap()
+    }
+
+    /// A command of `kvd` in the folder of the site.
+    async fn run(&self, line: &str) -> ProgramOutput {
+        let mut command = Command::new(binaries::kvd());
+        command
+            .current_dir(self.folder.path())
+            .args(line.split(' '));
+        program::run_for(&mut command.into(), TIMEOUT).await
+    }
+
     async fn until_answers(&self, node: usize, path: &str, status: u16) {
         let answers = || async {
             let answer = http::request(&self.http[node], "GET", path, "").await;
@@ -115,6 +132,101 @@ async fn nodes_with_the_same_settings_wait_for_each_other_and_form_a_cluster() {
     let output = program::run_for(&mut command.into(), TIMEOUT).await;
     assert!(!output.stderr.contains("Embedded::"), "{}", output.stderr);
     output.fails(1, &["kvctl member remove"]);
+}
+
+#[tokio::test]
+async fn a_restored_node_waits_for_a_majority_and_reports_the_missing_rest() {
+    let site = Site::new();
+    let mut command = site.command(0);
+    command.args(["--members", &site.addresses[0]]);
+    let mut lost = Process::spawn(&mut command, &site.folder.join("lost.log")).unwrap();
+    site.until_answers(0, "/readyz", 200).await;
+    let kvctl = async |line: &str| site.run_on(0, &binaries::kvctl(), line).await;
+    let backup = site.folder.join("backup");
+    let create = format!("backup create --out {}", backup.display());
+    kvctl(&create).await.success();
+    lost.kill();
+    fs::remove_dir_all(site.folder.join("n0")).unwrap();
+    let restore = "restore --keep-identity --from backup --shares-file recovery --dir n0 --listen";
+    let restore = format!("{restore} {}", site.addresses[0]);
+    site.run(&restore).await.success();
+
+    for _ in ["first start", "restart"] {
+        let mut alone = site.start(0);
+        site.until_probe_says(0, 1, "no majority of the listed replicas")
+            .await;
+        assert_ne!(kvctl("put color red --timeout 2s").await.code, Some(0));
+        alone.kill();
+    }
+
+    let _majority = [0, 1].map(|node| site.start(node));
+    site.until_probe_says(0, 0, "is ready").await;
+    kvctl("put color red").await.success();
+    let missing = format!("{} is in the list", site.addresses[2]);
+    let status = kvctl("status").await.stdout;
+    assert!(status.contains(&missing), "{status}");
+    assert!(!status.contains("no problems\n"), "{status}");
+
+    let _last = site.start(2);
+    site.until_probe_says(2, 0, "is ready").await;
+    let status = kvctl("status").await.stdout;
+    assert!(!status.contains("is in the list"), "{status}");
+}
+
+#[tokio::test]
+async fn a_waiting_node_advises_no_call_of_the_library() {
+    let site = Site::new();
+    let [_survivor, mut second, mut third] = [0, 1, 2].map(|node| site.start(node));
+    for node in 0..3 {
+        site.until_answers(node, "/readyz", 200).await;
+    }
+    second.kill();
+    third.kill();
+    site.until_answers(0, "/readyz", 503).await;
+    fs::remove_dir_all(site.folder.join("n1")).unwrap();
+    let _empty = site.start(1);
+
+    let log = site.until_logged(1, "`kvd recover`").await;
+    let probe = site.run_on(1, &binaries::kvd(), "ready").await.stderr;
+    let page = http::page(&site.http[1], "/readyz").await.unwrap();
+    for text in [log, probe, page] {
+        assert!(text.contains("`kvd recover`"), "{text}");
+        assert!(!text.contains("Embedded"), "{text}");
+    }
+}
+
+#[tokio::test]
+async fn a_path_that_leaves_a_missing_folder_creates_and_changes_nothing() {
+    let site = Site::new();
+    site.run("init --dir outer").await.success();
+    let key = || fs::read(site.folder.join("outer/tls/node.key")).unwrap();
+    let before = key();
+    for path in ["nope/../outer/x", "nope/../outer", "a/b/../../outer/x"] {
+        let output = site.run(&format!("init --dir {path}")).await;
+        output.fails(1, &["without `..`"]);
+    }
+    assert!(key() == before);
+    for path in ["nope", "a", "outer/x"] {
+        assert!(!site.folder.join(path).exists(), "{path}");
+    }
+    site.run("init --dir outer/../beside").await.success();
+}
+
+#[tokio::test]
+async fn the_top_of_a_volume_stays_usable_until_a_folder_in_it_has_a_node() {
+    let site = Site::new();
+    let mut command = site.command(0);
+    command.args(["--dir", "waited/node", "--advertise", &site.addresses[0]]);
+    let mut waiting = Process::spawn(&mut command, &site.folder.join("n0.log")).unwrap();
+    site.until_logged(0, "waits").await;
+    waiting.kill();
+    site.run("init --dir waited").await.success();
+
+    site.run("init --dir used/node").await.success();
+    for line in ["run --dir used", "init --dir used"] {
+        let output = site.run(line).await;
+        output.fails(1, &["used/node is", "give its folder"]);
+    }
 }
 
 #[tokio::test]

@@ -1,16 +1,29 @@
-//! No finding's description and no error of an embedded client names a tool, a context, an endpoint or a channel.
+//! Advice follows how a node was started. No finding's description and no error of an embedded client names a tool, a context, an
+//! endpoint or a channel. `kvd` advises no call of the library, and systemd only where that runs it.
 //!
 //! Most findings need a fault, and many quote an error. So this test reads every text in the code that can become part of one.
 
 use std::{fs, path::Path};
 
-use holdfast_model::advice::without_tools;
+use holdfast_model::advice::{without_calls, without_tools};
 
 #[test]
 fn no_text_shows_a_tool_to_the_customers_of_a_product() {
     let mut found = Vec::new();
-    for folder in ["server/kernel/src", "server/src", "store", "client/sdk/src"] {
-        check(folder, &mut found);
+    for (path, text) in texts(&["server/kernel/src", "server/src", "store", "client/sdk/src"]) {
+        // These errors arise in the caller's process, so no node rewords them.
+        let is_local = is_in(&path, &["client/", "store/pki/"]);
+        let shown = if is_local {
+            text.clone()
+        } else {
+            without_tools(&text)
+        };
+        let is_exempt = is_in(&path, NEVER_SHOWN)
+            || is_solution(&text)
+            || EXEMPT.iter().any(|it| text.contains(it));
+        if is_for_operators(&shown) && !is_exempt {
+            found.push(format!("{path}: {shown}"));
+        }
     }
     assert!(
         found.is_empty(),
@@ -19,34 +32,59 @@ fn no_text_shows_a_tool_to_the_customers_of_a_product() {
     );
 }
 
-/// Checks a file or a folder, whose path begins at the repository.
-fn check(path: &str, found: &mut Vec<String>) {
-    if path.contains("tests") || NEVER_SHOWN.iter().any(|it| path.starts_with(it)) {
-        return;
-    }
-    let full = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path);
-    if full.is_dir() {
-        for entry in fs::read_dir(full).unwrap() {
-            let name = entry.unwrap().file_name();
-            check(&format!("{path}/{}", name.display()), found);
+#[test]
+fn no_text_of_kvd_advises_a_call_of_the_library() {
+    let mut found = Vec::new();
+    for (path, text) in texts(SERVER) {
+        let shown = if is_in(&path, LOSES_ITS_CALLS) {
+            without_calls(&text)
+        } else {
+            text
+        };
+        let has_call = CALLS.iter().any(|call| shown.contains(call));
+        if has_call && !ONLY_AFTER_A_CALL.iter().any(|it| shown.contains(it)) {
+            found.push(format!("{path}: {shown}"));
         }
-    } else if path.ends_with(".rs") {
-        let source = fs::read_to_string(full).unwrap();
-        let code = source.split("#[cfg(test)]\nmod tests {").next().unwrap();
-        // These errors arise in the caller's process, so no node rewords them.
-        let is_local = path.starts_with("client/") || path.starts_with("store/pki/");
-        for text in string_literals(code) {
-            let shown = if is_local {
-                text.clone()
-            } else {
-                without_tools(&text)
-            };
-            let is_exempt = is_solution(&text) || EXEMPT.iter().any(|it| text.contains(it));
-            if is_for_operators(&shown) && !is_exempt {
-                found.push(format!("{path}: {shown}"));
+    }
+    assert!(
+        found.is_empty(),
+        "leave out the call, or write (a program calls `CALL`) in a text that loses its calls:\n{}",
+        found.join("\n")
+    );
+}
+
+#[test]
+fn no_text_advises_systemd_to_a_node_without_it() {
+    let mut found = texts(SERVER);
+    found.retain(|(path, text)| {
+        let names_systemd = text.contains("systemctl ") || text.contains("journalctl ");
+        names_systemd && !is_in(path, KNOWS_OF_SYSTEMD)
+    });
+    assert!(found.is_empty(), "add it to health/unit.rs: {found:#?}");
+}
+
+/// The string literals outside tests, each with its file. Paths begin at the repository.
+fn texts(paths: &[&str]) -> Vec<(String, String)> {
+    let mut found = Vec::new();
+    for path in paths.iter().filter(|path| !path.contains("tests")) {
+        let full = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path);
+        if full.is_dir() {
+            for entry in fs::read_dir(full).unwrap() {
+                let name = entry.unwrap().file_name();
+                found.extend(texts(&[&format!("{path}/{}", name.display())]));
             }
+        } else if path.ends_with(".rs") && !path.ends_with("/simulation.rs") {
+            let source = fs::read_to_string(full).unwrap();
+            let code = source.split("#[cfg(test)]\nmod tests {").next().unwrap();
+            let literals = string_literals(code).into_iter();
+            found.extend(literals.map(|text| ((*path).to_owned(), text)));
         }
     }
+    found
+}
+
+fn is_in(path: &str, beginnings: &[&str]) -> bool {
+    beginnings.iter().any(|it| path.starts_with(it))
 }
 
 fn is_for_operators(text: &str) -> bool {
@@ -89,7 +127,9 @@ fn string_literals(mut code: &str) -> Vec<String> {
             quote.len()
         } else if first == '"' {
             let text = until_closing_quote(&code[1..]);
-            literals.push(text.split("\\\n").map(str::trim_start).collect());
+            let mut lines = text.split("\\\n");
+            let start = lines.next().into_iter();
+            literals.push(start.chain(lines.map(str::trim_start)).collect());
             text.len() + 2
         } else {
             first.len_utf8()
@@ -170,4 +210,47 @@ const EXEMPT: &[&str] = &[
     // An alert, and a statement of an invariant.
     "more: see kvctl status",
     "one channel is enough",
+];
+
+const SERVER: &[&str] = &[
+    "server/kernel/src",
+    "server/etcd/src",
+    "server/src",
+    "store",
+];
+const CALLS: [&str; 5] = [
+    "Embedded::",
+    "Node::",
+    "Client::",
+    "client.cluster()",
+    "call `",
+];
+
+/// The beginnings of paths whose texts pass `without_calls` before `kvd` shows them. Other texts can reach clients as they are.
+const LOSES_ITS_CALLS: &[&str] = &[
+    // Fatal errors, the log, and the reason for a wait.
+    "server/kernel/src/api/cluster/listed.rs",
+    "server/kernel/src/dir/error.rs",
+    "server/src/embedded",
+    "server/src/features/backup/mod.rs",
+    "server/src/features/recovery",
+    // Findings.
+    "server/kernel/src/context/program.rs",
+    "server/kernel/src/health",
+    // Only for the embedded client.
+    "server/src/node/in_process.rs",
+];
+
+/// Parts of texts about calls that `kvd` never makes or leaves out.
+const ONLY_AFTER_A_CALL: &[&str] = &["call `cluster`", "call `start`"];
+
+/// The beginnings of paths whose texts appear only where systemd runs the program.
+const KNOWS_OF_SYSTEMD: &[&str] = &[
+    "server/kernel/src/health/unit.rs",
+    // The next steps of `kvd init` and the like, which ask systemd, and their option `--start`.
+    "server/src/cli/command.rs",
+    "server/src/cli/command/start.rs",
+    "server/src/cli/start",
+    // Apps are units.
+    "store/model/src/app",
 ];

@@ -6,11 +6,13 @@ use std::sync::{
 };
 
 use holdfast_core::State;
+use holdfast_model::advice::without_calls;
 use parking_lot::Mutex;
 
 #[derive(Default)]
 pub struct Program {
     lacks_unit: AtomicBool,
+    is_embedding: AtomicBool,
     /// The arguments that the folder overrules, each with advice.
     pub overruled: OnceLock<Vec<String>>,
     /// The public key of the program's recovery secret.
@@ -23,8 +25,23 @@ impl Program {
         self.lacks_unit.store(true, Ordering::Relaxed);
     }
 
+    /// The program embeds the node, so advice may name calls of the library.
+    pub fn set_embedding(&self) {
+        self.is_embedding.store(true, Ordering::Relaxed);
+        self.set_without_unit();
+    }
+
     pub(crate) fn lacks_unit(&self) -> bool {
         self.lacks_unit.load(Ordering::Relaxed)
+    }
+
+    /// Leaves out the calls that this program cannot make.
+    pub(crate) fn advise(&self, advice: &str) -> String {
+        if self.is_embedding.load(Ordering::Relaxed) {
+            advice.to_owned()
+        } else {
+            without_calls(advice)
+        }
     }
 
     /// Describes the arguments that have no effect.
@@ -33,13 +50,12 @@ impl Program {
         if let (Some(given), Some(kept)) = (&*self.recovery_key.lock(), state.recovery())
             && kept.public_key != *given
         {
-            ignored.push(OTHER_RECOVERY_KEY.to_owned());
+            ignored.push(self.advise(OTHER_RECOVERY_KEY));
         }
         ignored
     }
 }
 
 const OTHER_RECOVERY_KEY: &str = "the cluster keeps another recovery key, so the given recovery secret does not open its \
-    backups; start with the secret of that key, or without one if it has shares. To change to the given secret, replace the \
-    recovery key (a program calls `Embedded::replace_recovery_key`, and for `kvd` you get new shares from `kvctl keyring \
-    init-recovery --replace`)";
+    backups; start with the secret of that key, or without one if it has shares. If that secret is lost, replace the \
+    recovery key with `kvctl keyring init-recovery --replace` (a program calls `Embedded::replace_recovery_key`)";

@@ -53,7 +53,7 @@ impl NodeDir {
         let (name, own) = (&self.configuration.name, &self.configuration.advertise);
         format!(
             "another instance of {name} was already running at {other}, so this folder is refused as a clone; to add \
-             a node, empty the folder and let it join (`kvd join` or `Embedded::start`); to move {name} here, stop the other instance for good and \
+             a node, empty the folder and let it join; to move {name} here, stop the other instance for good and \
              run `kvd set-address --dir {} {name}={own}`",
             self.path.display()
         )

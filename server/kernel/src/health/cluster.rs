@@ -64,7 +64,9 @@ fn ca_rotation(state: &State) -> Option<Finding> {
     let removed = cause.member.and_then(|member| state.member(member));
     let why = removed.map_or_else(String::new, |member| format!(" because of {}", member.name));
     let solution = match &*cause.author {
-        EMBEDDED => "call client.cluster().retire_authority in the program",
+        EMBEDDED => {
+            "complete the replacement in the program that has begun it (a program calls `client.cluster().retire_authority`)"
+        }
         _ => "kvctl ca replace",
     };
     let description = format!(

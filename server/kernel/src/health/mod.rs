@@ -70,8 +70,9 @@ pub async fn check(context: &Arc<NodeContext>) -> Result<Checked, Status> {
         findings.extend(processes::findings(&status));
         findings.extend(capacity::findings(&state));
         findings.extend(rules::findings(&state));
-        if context.program.lacks_unit() {
-            for finding in &mut findings {
+        for finding in &mut findings {
+            finding.solution = context.program.advise(&finding.solution);
+            if context.program.lacks_unit() {
                 unit::remove_from(&mut finding.solution);
             }
         }

@@ -8,7 +8,7 @@ use holdfast_proto::{Timestamp, v1};
 use super::{
     DAY_MS,
     nodes::{on, rows},
-    unit::{ELECTIONS, LOG},
+    unit::{ELECTIONS, KERNEL_LOG, LOG},
 };
 use crate::context::findings::Finding;
 
@@ -124,7 +124,7 @@ fn stalled_disk(name: &str, report: &v1::NodeReport) -> Option<Finding> {
         Critical,
         name,
         description,
-        on(name, "journalctl -k -e"),
+        on(name, KERNEL_LOG),
     ))
 }
 

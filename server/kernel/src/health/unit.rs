@@ -4,6 +4,7 @@ pub(super) const RESTART: &str = "systemctl restart holdfast";
 pub(super) const STOP: &str = "systemctl stop holdfast";
 pub(super) const DISABLE: &str = "systemctl disable --now holdfast";
 pub(super) const LOG: &str = "journalctl -u holdfast -e";
+pub(super) const KERNEL_LOG: &str = "journalctl -k -e";
 pub(super) const ELECTIONS: &str = "journalctl -u holdfast -g 'the leader'";
 pub(super) const AUDIT_SETTINGS: &str =
     "editor /var/lib/holdfast/audit.toml && systemctl restart holdfast";
@@ -15,6 +16,7 @@ pub(super) fn remove_from(solution: &mut String) {
         (STOP, "stop the program"),
         (DISABLE, "stop the program for good"),
         (LOG, "read the program's log"),
+        (KERNEL_LOG, "read the kernel's log of the machine"),
         (ELECTIONS, "search the program's log for 'the leader'"),
         (
             AUDIT_SETTINGS,

@@ -229,7 +229,7 @@ fn matched(id: NodeId, now: &ReplicaStatus) -> Option<u64> {
 }
 
 const REMOVED: &str = "this node was removed from the cluster and serves no requests; to add it \
-                       again, empty its folder and join it with a new token or with `Embedded::cluster`";
+                       again, empty its folder and join it with a new token or the list of the members";
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const RELEASE_INTERVAL: Duration = Duration::from_millis(500);
 const WAIT_INTERVAL: Duration = Duration::from_millis(20);

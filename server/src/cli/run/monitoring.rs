@@ -5,6 +5,7 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
+use holdfast_model::advice::without_calls;
 use metrics_exporter_prometheus::PrometheusHandle;
 
 use crate::{
@@ -77,7 +78,7 @@ impl Vitals for ProcessVitals {
     fn ready(&self) -> Result<(), String> {
         match (self.node.get(), self.wait_reason.get()) {
             (Some(node), _) => node.ready(),
-            (None, Some(why)) => Err(format!("the node waits: {why}")),
+            (None, Some(why)) => Err(format!("the node waits: {}", without_calls(&why))),
             (None, None) => Err("the node is starting".to_owned()),
         }
     }

@@ -36,6 +36,7 @@ use holdfast_kernel::{
     feature::Feature,
     health::Survey,
 };
+use holdfast_model::advice::without_calls;
 use holdfast_proto::v1::{self, backup_server::BackupServer};
 use tokio_util::task::TaskTracker;
 use tonic::service::RoutesBuilder;
@@ -149,8 +150,8 @@ pub enum BackupError {
     },
     /// The backup is encrypted, and no key was given.
     #[error(
-        "the backup {path} is encrypted; provide the recovery shares, or the key of a node that was a member; a program \
-         uses `Embedded::recovery_secret`"
+        "the backup {path} is encrypted; provide the recovery shares, or the key of a node that was a member (a program \
+         calls `Embedded::recovery_secret`)"
     )]
     Sealed {
         /// The path of the backup.
@@ -158,8 +159,8 @@ pub enum BackupError {
     },
     /// The backup is not encrypted for the key that was given.
     #[error(
-        "the backup {path} was not encrypted for this key; use the recovery shares, or the key of a member, that were valid when it was made; \
-         a program passes the secret of that time to `Embedded::recovery_secret`"
+        "the backup {path} was not encrypted for this key; use the recovery shares, or the key of a member, that were valid when it was made \
+         (a program passes the secret of that time to `Embedded::recovery_secret`)"
     )]
     OtherKey {
         /// The path of the backup.
@@ -233,6 +234,6 @@ impl BackupError {
         };
         let name = path.file_name().unwrap_or(path.as_os_str());
         let (path, name) = (path.display().to_string(), name.display().to_string());
-        self.to_string().replace(&path, &name)
+        without_calls(&self.to_string()).replace(&path, &name)
     }
 }

@@ -3,12 +3,13 @@
 //! A message is written once, for an operator, and has each command in backticks. So this also works for the texts that are
 //! stored and cannot change, and for those of older nodes and clients.
 
-/// The message without the commands of `kvctl`, `kvd` and `kvagent`.
+/// The message without the commands of `kvctl`, `kvd` and `kvagent`, and [without calls](without_calls).
 ///
 /// Advice that ends in ``with `COMMAND` `` or has the command in parentheses stays, without the command. Any other clause with a
 /// command is left out, except the first, which says what has happened.
 pub fn without_tools(message: &str) -> String {
-    let masked = mask_commands(message);
+    let message = without_calls(message);
+    let masked = mask_commands(&message);
     if masked == message {
         return masked;
     }
@@ -20,13 +21,20 @@ pub fn without_tools(message: &str) -> String {
     kept
 }
 
-/// Rewrites a message for the operator of `kvd`, who cannot call the library. Advice for embedding programs is a clause of its
-/// own that begins with "a program".
-pub fn without_calls(message: &str) -> String {
-    let clauses = clauses(message);
-    clauses
-        .filter(|it| !it.starts_with("; a program "))
-        .collect()
+/// The text for someone who cannot call the library, such as the operator of `kvd`.
+///
+/// Advice for embedding programs stands in parentheses, begins with "a program", and ends with a call in backticks. So it has a
+/// clear end also within a chain of errors or a line of a log.
+pub fn without_calls(text: &str) -> String {
+    let mut parts = text.split(CALL_START);
+    let mut kept = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        match part.split_once(CALL_END) {
+            Some((_, after)) => kept += after,
+            None => kept.extend([CALL_START, part]),
+        }
+    }
+    kept
 }
 
 /// Replaces each command by [`COMMAND`], so that its arguments cannot end a clause.
@@ -79,6 +87,8 @@ fn without_asides(clause: &str) -> String {
     kept
 }
 
+const CALL_START: &str = " (a program ";
+const CALL_END: &str = "`)";
 const TOOLS: [&str; 3] = ["kvctl", "kvd", "kvagent"];
 /// Unicode's replacement for an object.
 const COMMAND: char = '\u{fffc}';
@@ -114,10 +124,17 @@ mod tests {
     }
 
     #[test]
+    fn calls_are_left_out_wherever_they_stand() {
+        let line = r#"why="lost (a program calls `client.cluster().remove`): gone (a program calls `A::b`)" n=1"#;
+        assert_eq!(without_calls(line), r#"why="lost: gone" n=1"#);
+    }
+
+    #[test]
     fn other_text_stays() {
         for message in [
             "",
             "; ",
+            "it hangs (a program has failed)",
             "kvctl/a; missing field `port` (line 1). `kvdb` with --force`",
         ] {
             assert_eq!(without_tools(message), message);

@@ -54,6 +54,7 @@ async fn refusals_keep_their_cause_and_lose_their_commands() {
     let secret = "hunter2".to_owned();
     let closed = shown(client.secrets().put("password", secret).await);
     assert!(closed.contains("create recovery shares"), "{closed}");
+    assert!(closed.contains("`Embedded::recovery_secret`"), "{closed}");
     let denied = shown(client.secrets().reveal("password").await);
     assert!(denied.contains("may not reveal"), "{denied}");
     node.shutdown().await;

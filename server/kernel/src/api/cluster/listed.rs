@@ -51,7 +51,7 @@ pub(super) async fn prepare_join(
     if has_replaced_ca(&state) {
         return Err(Reason::NotPossible.status(
             "the cluster CA was replaced, so the shared secret admits no replica; pass a token of `kvctl member token` to \
-             `kvd join`; a program passes one of `client.cluster().create_token` to `Embedded::join`",
+             `kvd join` (a program passes one of `client.cluster().create_token` to `Embedded::join`)",
         ));
     }
     if context.is_removed(key.der()) {
@@ -132,17 +132,19 @@ fn refusal(list: &ReplicaList, member: &Member) -> Status {
     let Member { name, address, .. } = member;
     if member.removed {
         return Reason::NotPossible.status(format!(
-            "{address} was the member {name}, which was removed. To admit it again, repeat `kvctl member remove {name}`, and start \
-             the replica within a day; a program calls `client.cluster().remove` for that"
+            "{address} was the member {name}, which was removed. To admit it again, repeat `kvctl member remove {name}` \
+             (a program calls `client.cluster().remove`), and start the replica within a day"
         ));
     }
     let call = match list.founding {
-        Founding::Unanimous => "`Embedded::replace` before a start with `Embedded::cluster`",
-        Founding::Alone => "`client.cluster().remove` on another replica",
+        Founding::Unanimous => {
+            " (a program calls `Embedded::replace` before a start with `Embedded::cluster`)"
+        }
+        Founding::Alone => " (a program on another replica calls `client.cluster().remove`)",
     };
     Reason::NameTaken.status(format!(
         "{address} is already the member {name}, so this replica has lost its folder, or its disk is not mounted. If the folder \
-         is lost, run `kvctl member remove {name}`, and start the replica again; a program calls {call} instead"
+         is lost, run `kvctl member remove {name}`{call}, and start the replica again"
     ))
 }
 

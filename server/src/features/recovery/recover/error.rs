@@ -21,7 +21,7 @@ pub enum RecoverError {
     /// The node has never served, or was removed.
     #[error(
         "this node has not received the data yet, or was removed from the cluster; nothing was changed; recover \
-         another survivor, or use `kvd restore --keep-identity` or `Embedded::restore`"
+         another survivor, or use `kvd restore --keep-identity` (a program calls `Embedded::restore`)"
     )]
     NotMember,
     /// The node cannot open the keyring, so a recovery would lose the secrets.
@@ -33,7 +33,7 @@ pub enum RecoverError {
     /// A majority of the voters is left, so the cluster needs no recovery.
     #[error(
         "the cluster still has a quorum with {answering}, and needs no recovery; nothing was changed; start its \
-         nodes, and remove lost ones with `kvctl member remove`; a program uses `Embedded::replace` for that; if they have only just failed, repeat this"
+         nodes, and remove lost ones with `kvctl member remove` (a program calls `Embedded::replace`); if they have only just failed, repeat this"
     )]
     QuorumAnswers {
         /// The names of the members that answer.
@@ -42,7 +42,7 @@ pub enum RecoverError {
     /// Another surviving node has newer data, so its recovery would lose less.
     #[error(
         "{node} answers and has newer data, up to revision {revision}; nothing was changed; stop {node}, and run `kvd \
-         recover` or `Embedded::recover` there"
+         recover` there (a program calls `Embedded::recover`)"
     )]
     NewerLog {
         /// The name of the node with the newer data.
@@ -53,7 +53,7 @@ pub enum RecoverError {
     /// The cluster was already recovered on another node, and runs.
     #[error(
         "the cluster was recovered on {node} at {at}, and answers; nothing was changed; empty this folder, and join \
-         that cluster with a new token or with `Embedded::cluster`"
+         that cluster with a new token or the list of the members"
     )]
     AlreadyRecovered {
         /// The node on which the cluster was recovered.
@@ -64,7 +64,7 @@ pub enum RecoverError {
     /// The log or the snapshot cannot be read.
     #[error(
         "the data of this node cannot be read; nothing was changed; recover another survivor, or use `kvd restore \
-         --keep-identity` or `Embedded::restore`"
+         --keep-identity` (a program calls `Embedded::restore`)"
     )]
     Damaged(#[from] holdfast_raft::StartError),
     /// The list of an embedded replica cannot be used, so the folder might be a copy.
