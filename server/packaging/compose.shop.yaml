@@ -40,16 +40,9 @@ services:
       setup: { condition: service_completed_successfully }
     # Asks /readyz without curl, and prints the reason for a failure.
     healthcheck:
-      test:
-        - CMD
-        - bash
-        - -ec
-        - |
-          exec 3<>/dev/tcp/127.0.0.1/7202
-          printf 'GET /readyz HTTP/1.0\r\n\r\n' >&3
-          answer=$$(tail -n 1 <&3)
-          echo "$$answer"
-          [ "$$answer" = ok ]
+      test: >-
+        bash -ec 'exec 3<>/dev/tcp/127.0.0.1/7202; printf "GET /readyz HTTP/1.0\r\n\r\n" >&3;
+        answer=$$(tail -n 1 <&3); echo "$$answer"; [ "$$answer" = ok ]'
       interval: 5s
       start_period: 1m
     read_only: true
