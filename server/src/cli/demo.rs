@@ -26,30 +26,30 @@ use crate::cli::{
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum DemoError {
-    /// The operating system refused something.
+    /// The operating system refused to set up the process.
     #[error("the process could not be set up")]
     Process(#[from] io::Error),
     /// The cluster did not start, or a node did not restart.
     #[error(transparent)]
     Cluster(#[from] ClusterError),
-    /// The context cannot be used.
+    /// The context of the demo's cluster cannot be used.
     #[error(transparent)]
     Context(#[from] ContextError),
-    /// The settings cannot be read.
+    /// The demo's settings cannot be read.
     #[error(transparent)]
     Format(#[from] FormatError),
-    /// The settings cannot be imported.
+    /// The demo's settings cannot be imported.
     #[error(transparent)]
     Plan(#[from] PlanError),
-    /// A step failed.
+    /// A step of the demo failed.
     #[error("{0}")]
     Story(String),
-    /// Ctrl-c.
+    /// The user has pressed ctrl-c.
     #[error("interrupted; the temporary folder was deleted")]
     Interrupted,
 }
 
-/// Runs the demo. `true`: no errors and no lost writes.
+/// Runs the demo. Returns `true` if no request has failed and no write was lost.
 pub fn run() -> Result<bool, DemoError> {
     // The main thread must start the nodes: on Linux they are killed when the thread that started them ends.
     runtime()?.block_on(async {

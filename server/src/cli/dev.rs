@@ -25,13 +25,13 @@ use crate::cli::run::runtime;
 /// Options of `kvd dev`.
 #[derive(Clone, Debug)]
 pub struct DevOptions {
-    /// The folder of the cluster. None: a temporary one.
+    /// The folder of the cluster. `None` selects a temporary folder.
     pub dir: Option<PathBuf>,
-    /// Number of nodes.
+    /// The number of nodes.
     pub nodes: usize,
-    /// First port. None: any free ports.
+    /// The first port of the cluster. `None` selects any free ports.
     pub base_port: Option<u16>,
-    /// Serve the etcd API without TLS.
+    /// Whether the etcd API is served without TLS.
     pub etcd_plaintext: bool,
 }
 
@@ -39,7 +39,7 @@ pub struct DevOptions {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum DevError {
-    /// The operating system refused something.
+    /// The operating system refused to set up the process.
     #[error("the process could not be set up")]
     Process(#[from] io::Error),
     /// A node did not start.
@@ -50,7 +50,7 @@ pub enum DevError {
     Dir(#[from] holdfast_kernel::dir::DirError),
 }
 
-/// Runs until ctrl-c.
+/// Runs a local cluster until the user presses ctrl-c.
 pub fn run(options: &DevOptions) -> Result<(), DevError> {
     // The main thread must start the nodes: on Linux they are killed when the thread that started them ends.
     runtime()?.block_on(serve(options))

@@ -25,21 +25,21 @@ use crate::{
 /// Options of `kvd run`.
 #[derive(Clone, Debug)]
 pub struct RunOptions {
-    /// Its folder.
+    /// The folder of the node.
     pub dir: PathBuf,
-    /// Address of its HTTP port; overrides `node.toml`.
+    /// The address of the node's HTTP port, which overrides `node.toml`.
     pub http: Option<String>,
-    /// Address of its etcd API; overrides `node.toml`.
+    /// The address of the node's etcd API, which overrides `node.toml`.
     pub etcd: Option<String>,
     /// Whether the etcd API is served without TLS. Only on loopback.
     pub etcd_plaintext: bool,
-    /// File descriptor to read the passphrase of the node key from.
+    /// The file descriptor from which the passphrase of the node key is read.
     pub passphrase_fd: Option<u32>,
-    /// Worker threads; overrides `node.toml`.
+    /// The number of worker threads, which overrides `node.toml`.
     pub worker_threads: Option<usize>,
-    /// Log level.
+    /// The level of the node's log.
     pub log: LogLevel,
-    /// Log format.
+    /// The format of the node's log.
     pub log_format: LogFormat,
     /// Whether to exit when the parent process does.
     pub follow_parent: bool,

@@ -12,7 +12,7 @@ use tracing_subscriber::{EnvFilter, filter::ParseError, util::TryInitError};
 /// The log format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum LogFormat {
-    /// Text; coloured on a terminal.
+    /// Text for people, which is coloured on a terminal.
     #[default]
     Human,
     /// One JSON object per line, for log collectors.

@@ -31,7 +31,7 @@ impl NodeDir {
         })
     }
 
-    /// Whether the folder has the key of the cluster CA, as on every voter and standby.
+    /// Returns whether the folder has the key of the cluster CA, as on every voter and standby.
     pub fn holds_authority(&self) -> bool {
         self.path.join(TLS).join(CA_KEY).is_file()
     }
@@ -45,7 +45,7 @@ impl NodeDir {
         Ok(parsed.public_key().raw.to_vec())
     }
 
-    /// The cluster CA.
+    /// Loads the cluster CA from the folder.
     pub fn authority(&self) -> Result<CertificateAuthority, DirError> {
         let certificate = files::read(&self.path.join(TLS).join(CA_CERTIFICATE))?;
         let key = self.read_key(&self.path.join(TLS).join(CA_KEY))?;
@@ -53,7 +53,7 @@ impl NodeDir {
             .map_err(|source| self.authority_error(source))
     }
 
-    /// This node's TLS identity and trust. Renews the certificate first if it expires soon or does not contain the
+    /// Loads this node's TLS identity and trust. Renews the certificate first if it expires soon or does not contain the
     /// advertised address.
     pub fn tls(&self, now: SystemTime) -> Result<NodeTls, DirError> {
         let tls = self.load_tls(now)?;
@@ -65,7 +65,8 @@ impl NodeDir {
         self.load_tls(now)
     }
 
-    /// Renews the certificate, also in a running node's TLS, if it expires soon.
+    /// Renews the node's certificate, also in a running node's TLS, if it expires soon and the folder has the key of the
+    /// CA. Returns whether the certificate was renewed.
     pub fn renew_if_due(&self, tls: &NodeTls, now: SystemTime) -> Result<bool, DirError> {
         if !tls.is_due(now) || !self.holds_authority() {
             return Ok(false);
@@ -87,8 +88,8 @@ impl NodeDir {
         Ok(authority)
     }
 
-    /// Replaces the certificate by one that a voter signed, also in a running node's TLS, if it is for this node, its
-    /// key and its cluster.
+    /// Replaces the node's certificate by one that a voter signed, also in a running node's TLS. The new certificate must
+    /// be for this node, its key and its cluster.
     pub fn replace_certificate(
         &self,
         tls: &NodeTls,

@@ -23,67 +23,70 @@ pub struct NodeConfiguration {
     pub cluster_name: String,
     /// The node's name, unique in its cluster.
     pub name: NodeName,
-    /// Its Raft id, which is never reused.
+    /// The node's Raft id, which is never reused.
     pub id: NodeId,
-    /// The address for clients and peers, `HOST:PORT`. Port 0 selects a free one.
+    /// The address at which the node listens for clients and peers, `HOST:PORT`. Port 0 selects a free port.
     pub listen: String,
-    /// The address under which others reach it, `HOST:PORT`. It is part of the node's certificate.
+    /// The address at which others reach the node, `HOST:PORT`. The address is part of the node's certificate.
     pub advertise: String,
     /// The address for `/metrics`, `/healthz` and `/readyz`, `HOST:PORT`. Off by default.
     pub http: Option<String>,
     /// The address for etcd clients, `HOST:PORT`. Off by default.
     pub etcd: Option<String>,
-    /// Serves etcd clients without TLS. Only on loopback, because every client that can connect may read
-    /// and write everything.
+    /// Whether the node serves etcd clients without TLS. This is allowed only on loopback, because every client that can
+    /// connect may read and write everything.
     pub etcd_plaintext: bool,
-    /// A witness votes and stores ciphertext, without keys and clients. Set by joining with a token for a
-    /// witness. To change it, remove the node and join it again.
+    /// Whether the node is a witness, which votes and stores ciphertext, without keys and clients. A join with a token for
+    /// a witness sets this. To change it, remove the node and join it again.
     pub witness: bool,
-    /// The node that initializes the cluster at its first start.
+    /// Whether this node initializes the cluster at its first start.
     pub founder: bool,
     /// How the node key is protected on disk: `file`, `passphrase` or `systemd`. The node does not start
     /// if its key is protected differently.
     pub key_protector: Protector,
-    /// Worker threads of the runtime, at least 1. Default: half the cores. More only help if cores are
+    /// The number of the node's worker threads, at least 1. Default: half the cores. More threads only help if cores are
     /// idle.
     pub worker_threads: Option<usize>,
     /// Heartbeat and election timeouts.
     pub timing: Timing,
     /// The schedule and number of backups.
     pub backup: BackupSettings,
-    /// Writes a snapshot and truncates the log after this many bytes of log. Default: 64 MiB. A lower
+    /// The number of bytes of log after which the node writes a snapshot and truncates the log. Default: 64 MiB. A lower
     /// value causes more frequent snapshots and a faster start.
     pub archive_after_bytes: u64,
 }
 
-/// When a silent leader is replaced: after the sum of both election times, plus an allowance for measured round trips
-/// and pauses. The defaults suit all supported links and disks. The values should be equal on all nodes.
+/// The times that decide when a silent leader is replaced: after the sum of both election times, plus an allowance for
+/// measured round trips and pauses. The defaults suit all supported links and disks. The values should be equal on all
+/// nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Timing {
     /// The interval of the leader's heartbeats in milliseconds. Default: 50. Each costs a message per peer,
     /// so an idle leader extends it to 150.
     pub heartbeat_ms: u64,
-    /// The first part of the tolerated silence in milliseconds. Default: 60. Must exceed the heartbeat interval.
+    /// The first part of the time for which a leader may be silent, in milliseconds. Default: 60. Must exceed the heartbeat
+    /// interval.
     pub election_min_ms: u64,
-    /// The second part in milliseconds. Default: 640. Must exceed the first.
+    /// The second part of the time for which a leader may be silent, in milliseconds. Default: 640. Must exceed
+    /// `election_min_ms`.
     pub election_max_ms: u64,
 }
 
-/// `node.toml` is invalid.
+/// Why a `node.toml` is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigurationError {
-    /// It is not valid TOML, or contains an unknown setting.
+    /// The file is not valid TOML, or contains an unknown setting.
     #[error("{0}")]
     Syntax(String),
-    /// Written by a newer program.
+    /// The file was written by a newer program.
     #[error(
         "its format is {found}, and this kvd supports formats up to {}; run the newer kvd that wrote it",
         FORMAT
     )]
     Newer {
-        /// The format in the file.
+        /// The format version of the file.
         found: u64,
     },
     /// A setting has an invalid value.
@@ -91,9 +94,9 @@ pub enum ConfigurationError {
     Setting {
         /// The name of the setting.
         setting: &'static str,
-        /// Its value.
+        /// The invalid value of the setting.
         value: String,
-        /// How to correct it.
+        /// How to correct the setting.
         advice: &'static str,
     },
 }

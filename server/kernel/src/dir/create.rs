@@ -30,11 +30,11 @@ use crate::identity::{CertificateAuthority, JoinToken, NodeKey, authority::to_pe
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Maker {
-    /// `kvd init`: a new cluster of one.
+    /// `kvd init`, which creates a new cluster of one node.
     Init,
-    /// `kvd join`: a new node of a cluster.
+    /// `kvd join`, which adds a node to a cluster.
     Join,
-    /// `kvd restore`: a new cluster of one, from a backup.
+    /// `kvd restore`, which creates a new cluster of one node from a backup.
     Restore,
 }
 
@@ -49,7 +49,7 @@ pub struct UnfinishedDir {
 #[deprecated = "use `IssuedCertificates`"]
 pub type Papers<'a> = IssuedCertificates<'a>;
 
-/// What a new node gets from its cluster.
+/// The certificates that a new node gets from its cluster.
 pub struct IssuedCertificates<'a> {
     /// The certificate of the cluster CA.
     pub authority: &'a CertificateDer<'static>,
@@ -60,7 +60,7 @@ pub struct IssuedCertificates<'a> {
 }
 
 impl UnfinishedDir {
-    /// Starts in a new, empty or interrupted folder. Refuses any other, without changing it.
+    /// Begins to create a node in a new, empty or interrupted folder. Refuses any other folder, without changing it.
     pub fn begin(path: &Path, maker: Maker) -> Result<Self, DirError> {
         match inspect(path)? {
             Found::Foreign(names) => return Err(foreign(path, names)),
@@ -110,13 +110,13 @@ impl UnfinishedDir {
         write_note(path, maker)
     }
 
-    /// The node's key, already on disk.
+    /// Returns the node's key, which is already on disk.
     pub fn key(&self) -> &NodeKey {
         &self.key
     }
 
-    /// The id of the join request. It depends on the node's key and the token, so a request that is repeated after an
-    /// interruption is recognised.
+    /// Returns the id of the join request. The id depends on the node's key and the token, so a request that is repeated
+    /// after an interruption is recognised.
     pub fn request(&self, token: &JoinToken) -> RequestId {
         let mut hasher = blake3::Hasher::new_derive_key("holdfast join request");
         hasher
@@ -131,7 +131,7 @@ impl UnfinishedDir {
         }
     }
 
-    /// Refuses invalid settings.
+    /// Checks the settings of the new node, and refuses invalid ones.
     pub fn check(&self, configuration: &NodeConfiguration) -> Result<(), DirError> {
         configuration
             .check()
@@ -183,7 +183,7 @@ impl UnfinishedDir {
         starts.write(&self.path)
     }
 
-    /// The folder for an operator context.
+    /// Returns the path of the folder for an operator context.
     pub fn context(&self) -> PathBuf {
         self.path.join(CONTEXT)
     }
@@ -194,7 +194,7 @@ impl UnfinishedDir {
         self.path.join(super::AUDIT)
     }
 
-    /// Writes the remaining files, `node.toml` last.
+    /// Completes the node's folder: writes the remaining files, and `node.toml` last.
     pub fn finish(
         self,
         configuration: NodeConfiguration,

@@ -12,55 +12,55 @@ use crate::{
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum DirError {
-    /// The operating system refused.
+    /// The operating system refused an operation on a file.
     #[error("{what} {path}{}", if_denied(source))]
     Io {
-        /// What was tried.
+        /// The operation that failed.
         what: &'static str,
-        /// The file.
+        /// The file on which the operation failed.
         path: PathBuf,
-        /// Why it failed.
+        /// The error of the operating system.
         #[source]
         source: io::Error,
     },
-    /// Another process uses it.
+    /// Another process or embedded replica uses the folder.
     #[error("{path} is in use by another kvd or embedded replica{}; stop that one first", process(*.pid))]
     InUse {
-        /// The folder.
+        /// The folder that is in use.
         path: PathBuf,
-        /// The other process, if known.
+        /// The id of the process that uses the folder, if known.
         pid: Option<u32>,
     },
-    /// It has other content.
+    /// The folder has other content than a node.
     #[error(
         "{path} is not a node's folder: it contains {}; nothing was changed; give an empty or new folder",
         names.join(", ")
     )]
     Foreign {
-        /// The folder.
+        /// The folder with the other content.
         path: PathBuf,
-        /// A few of the files in it.
+        /// The names of a few files in the folder.
         names: Vec<String>,
     },
-    /// There is no node in it.
+    /// There is no node in the folder.
     #[error(
         "there is no node in {path}; create one with `kvd init --dir` or `kvd join --dir` (a program calls `Embedded::start` or `Embedded::restore`)"
     )]
     Missing {
-        /// The folder.
+        /// The folder without a node.
         path: PathBuf,
     },
-    /// It already has a node.
+    /// The folder already has a node.
     #[error(
         "{path} already contains node {name} of cluster {cluster}; start it with `kvd run --dir` \
          (a program calls `Embedded::start`), or give another folder"
     )]
     Occupied {
-        /// The folder.
+        /// The folder that has a node.
         path: PathBuf,
-        /// The node's name.
+        /// The name of the node in the folder.
         name: String,
-        /// The cluster's name.
+        /// The name of that node's cluster.
         cluster: String,
     },
     /// The command that creates the folder was interrupted.
@@ -70,7 +70,7 @@ pub enum DirError {
         if *maker == Maker::Restore { "restore" } else { "start" }
     )]
     Unfinished {
-        /// The folder.
+        /// The incomplete folder.
         path: PathBuf,
         /// The command that did not finish.
         maker: Maker,
@@ -78,7 +78,7 @@ pub enum DirError {
     /// `node.toml` is damaged or was written by another version.
     #[error("{path} cannot be used")]
     Configuration {
-        /// The file.
+        /// The path of `node.toml`.
         path: PathBuf,
         /// The problem with the file.
         #[source]
@@ -92,9 +92,9 @@ restore the folder of this node"
     ForeignData {
         /// The data folder.
         path: PathBuf,
-        /// The node it belongs to.
+        /// The node to which the data belongs.
         found: String,
-        /// This node.
+        /// The node whose folder was opened.
         expected: String,
     },
     /// The node is fenced and must not start again.
@@ -102,10 +102,10 @@ restore the folder of this node"
     Fenced {
         /// The data folder.
         path: PathBuf,
-        /// The reason, and what to do.
+        /// Why the node is fenced, and what to do.
         why: String,
     },
-    /// The data is missing.
+    /// The node's data is missing.
     #[error(
         "the data of node {name} is missing in {path}; the node must not start again with id {id}, because it \
          could vote twice in one term. Restore the folder, or run `kvctl member remove {name}` and \
@@ -140,24 +140,24 @@ restore the folder of this node"
         #[source]
         source: TlsError,
     },
-    /// It has no node, and lies inside the folder of another node.
+    /// The folder has no node, and lies inside the folder of another node.
     #[error(
         "{path} is inside {outer}, which is the folder of a node; no node was created; to start that node, \
          give its folder, and for a new node give a folder outside it"
     )]
     Nested {
-        /// The folder.
+        /// The inner folder, which has no node.
         path: PathBuf,
         /// The folder of the other node.
         outer: PathBuf,
     },
-    /// It has no node, but a folder in it has one.
+    /// The folder has no node, but a folder in it has one.
     #[error(
         "{path} is not a node's folder, but {inner} is; nothing was changed; to start that node, give its folder, \
          and for a new node give an empty or new folder"
     )]
     Above {
-        /// The folder.
+        /// The outer folder, which has no node.
         path: PathBuf,
         /// The folder of the node.
         inner: PathBuf,

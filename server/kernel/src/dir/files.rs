@@ -10,9 +10,9 @@ use super::DirError;
 /// Who may read a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// The owner only: 0600.
+    /// Only the owner may read the file: mode 0600.
     Private,
-    /// Everybody with access to the folder: 0644.
+    /// Everybody with access to the folder may read the file: mode 0644.
     Public,
 }
 

@@ -89,7 +89,8 @@ impl NodeDir {
         Ok(dir)
     }
 
-    /// Like [`NodeDir::open`], also for a node that has stopped for good after a fork, or a recovery elsewhere.
+    /// Opens and locks the folder of a node, even if the node has stopped for good after a fork or a recovery elsewhere.
+    /// [`NodeDir::open`] refuses such a folder.
     pub fn open_to_recover(path: &Path) -> Result<Self, DirError> {
         match inspect(path)? {
             Found::Nothing => {
@@ -140,12 +141,12 @@ impl NodeDir {
         }
     }
 
-    /// The settings of its node.
+    /// Returns the settings of the folder's node.
     pub fn configuration(&self) -> &NodeConfiguration {
         &self.configuration
     }
 
-    /// Changes settings for this run; the file stays as it is.
+    /// Changes the node's settings for this run. `node.toml` stays as it is.
     pub fn configure(
         &mut self,
         change: impl FnOnce(&mut NodeConfiguration),
@@ -176,12 +177,12 @@ impl NodeDir {
         Ok(self.node_key.get_or_init(|| key))
     }
 
-    /// The folder itself.
+    /// Returns the path of the folder.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// The folder of the store: log, snapshots and version history.
+    /// Returns the folder of the store, which has the log, the snapshots and the version history.
     pub fn data(&self) -> PathBuf {
         self.path.join(DATA)
     }
@@ -210,7 +211,7 @@ impl NodeDir {
         folder.map_or_else(|| self.path.join(BACKUPS), |folder| self.path.join(folder))
     }
 
-    /// The operator context that `kvd init` wrote, if it ran here.
+    /// Returns the operator context that `kvd init` wrote, if that command ran here.
     pub fn context(&self) -> Option<PathBuf> {
         let path = self.path.join(CONTEXT).join("admin.toml");
         path.is_file().then_some(path)

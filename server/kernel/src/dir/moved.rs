@@ -23,8 +23,9 @@ struct PeersFile {
 }
 
 impl NodeDir {
-    /// Stores new addresses (`HOST:PORT`) of members by name. This node's own changes its settings: it is advertised, and
-    /// the node listens on it, or on `listen`. It also lets a folder start again that was refused as a clone.
+    /// Stores new addresses (`HOST:PORT`) of members by name. A new address for this node changes its settings: the node
+    /// advertises that address, and listens on it or on `listen`. The call also lets a folder start again that was refused
+    /// as a clone.
     pub fn move_to(
         &mut self,
         addresses: &BTreeMap<NodeName, String>,

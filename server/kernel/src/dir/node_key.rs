@@ -17,15 +17,15 @@ use crate::dir::{
     files::{self, Mode},
 };
 
-/// Opens a protected node key.
+/// The secret that opens a protected node key.
 #[derive(Debug, Default)]
 pub enum KeyUnlock {
-    /// Nothing, for a key that only its file mode protects.
+    /// No secret, for a key that only its file mode protects.
     #[default]
     Nothing,
-    /// A passphrase.
+    /// The passphrase that protects the key.
     Passphrase(SecretBytes),
-    /// A systemd credential.
+    /// The systemd credential that protects the key.
     Credential(SecretBytes),
 }
 
@@ -33,13 +33,13 @@ pub enum KeyUnlock {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum NodeKeyFileError {
-    /// Its file cannot be read or written.
+    /// The file of the node key cannot be read or written.
     #[error(transparent)]
     Dir(#[from] DirError),
-    /// It cannot be opened.
+    /// The node key cannot be opened.
     #[error("{path}: {source}", path = path.display())]
     Key {
-        /// The file.
+        /// The file of the node key.
         path: PathBuf,
         /// The reason why the key cannot be opened.
         source: NodeKeyError,
@@ -50,16 +50,16 @@ pub enum NodeKeyFileError {
         how = how_to_unlock(*protector)
     )]
     Locked {
-        /// Its protector.
+        /// The protector of the node key.
         protector: Protector,
     },
-    /// It is missing, although it has encrypted the TLS keys.
+    /// The node key is missing, although it has encrypted the TLS keys.
     #[error(
         "{path} is missing, and the keys in tls/ are encrypted with it; restore the file, or replace the node",
         path = path.display()
     )]
     Lost {
-        /// The file.
+        /// The path at which the node key should be.
         path: PathBuf,
     },
     /// The two entries of a new passphrase differ.
@@ -68,7 +68,7 @@ pub enum NodeKeyFileError {
     /// The source of the passphrase or credential cannot be read.
     #[error("{what} cannot be read: {source}")]
     Source {
-        /// The source.
+        /// The source that cannot be read.
         what: String,
         /// The error of the read.
         source: io::Error,

@@ -23,7 +23,7 @@ use crate::setup::{
     join::{JoinError, JoinOptions, join},
 };
 
-/// Running nodes, and an operator context for them.
+/// A running cluster of child processes on this machine, with an operator context for it.
 pub struct LocalCluster {
     nodes: Vec<LocalNode>,
     context: PathBuf,
@@ -41,7 +41,7 @@ pub enum ClusterError {
     Port {
         /// The port that is in use.
         port: u16,
-        /// What the system said.
+        /// The error of the operating system.
         #[source]
         source: io::Error,
     },
@@ -74,17 +74,17 @@ pub enum ClusterError {
     Ended {
         /// The node's name.
         name: String,
-        /// The exit status.
+        /// The exit status of the node's process.
         how: String,
-        /// The end of its log.
+        /// The end of the node's log.
         last_words: String,
     },
-    /// A timeout passed.
+    /// A step of the start did not finish in time.
     #[error("{what} within {START_TIMEOUT:?}; the logs are in {}", logs.display())]
     Slow {
-        /// What did not happen.
+        /// What did not happen in time.
         what: String,
-        /// Where the logs are.
+        /// The folder with the logs of the nodes.
         logs: PathBuf,
     },
     /// A request to the cluster failed.
@@ -139,17 +139,17 @@ impl LocalCluster {
         Ok(cluster)
     }
 
-    /// Its nodes, by name.
+    /// Returns the nodes of the cluster, ordered by name.
     pub fn nodes(&self) -> &[LocalNode] {
         &self.nodes
     }
 
-    /// The file of the operator's context.
+    /// Returns the path of the operator's context.
     pub fn context_path(&self) -> &Path {
         &self.context
     }
 
-    /// The operator's context.
+    /// Loads the operator's context.
     pub fn context(&self) -> Result<Context, ContextError> {
         Context::load(&self.context)
     }

@@ -29,9 +29,9 @@ pub struct LocalNode {
 pub struct Ended {
     /// The node's name.
     pub name: String,
-    /// Its folder.
+    /// The folder of the node.
     pub dir: PathBuf,
-    /// The exit status.
+    /// The exit status of the process.
     pub how: String,
 }
 
@@ -48,37 +48,37 @@ impl LocalNode {
         }
     }
 
-    /// Its name.
+    /// Returns the name of the node.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Its folder.
+    /// Returns the folder of the node.
     pub fn dir(&self) -> &Path {
         &self.dir
     }
 
-    /// The address of its etcd API.
+    /// Returns the address of the node's etcd API.
     pub fn etcd(&self) -> &str {
         &self.etcd
     }
 
-    /// The address for clients and peers.
+    /// Returns the node's address for clients and peers.
     pub fn listen(&self) -> &str {
         &self.listen
     }
 
-    /// The address of its HTTP port.
+    /// Returns the address of the node's HTTP port.
     pub fn http(&self) -> &str {
         &self.http
     }
 
-    /// Its process id, while it runs.
+    /// Returns the id of the node's process, while the node runs.
     pub fn pid(&self) -> Option<u32> {
         self.process.as_ref().and_then(Child::id)
     }
 
-    /// Its log file.
+    /// Returns the path of the node's log file.
     pub fn log(&self) -> PathBuf {
         self.dir.with_extension("log")
     }

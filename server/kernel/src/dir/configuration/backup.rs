@@ -4,15 +4,15 @@ use std::{path::PathBuf, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
-/// `[backup]` in `node.toml`. Each node makes its own backups.
+/// The settings of scheduled backups, which are the table `[backup]` in `node.toml`. Each node makes its own backups.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct BackupSettings {
-    /// Seconds between backups. Default 86,400 (daily). 0 disables them.
+    /// The number of seconds between backups. Default 86,400 (daily). 0 disables scheduled backups.
     pub every_seconds: u64,
     /// Number of scheduled backups to keep; at least 1, default 7. Manual backups are never deleted.
     pub keep: usize,
-    /// Their folder. Default: `backups` in the node's folder. Another disk is safer.
+    /// The folder of the backups. Default: `backups` in the node's folder. Another disk is safer.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub folder: Option<PathBuf>,
 }
