@@ -57,17 +57,13 @@ pub(crate) struct Effects {
 }
 
 impl Effects {
-    /// Drops versions that one command both retired and pruned: they never reach the disk.
+    /// Drops values that one command both retired and pruned: they need not reach the disk.
     fn discard_transient(&mut self) {
-        if self.retired.is_empty() || self.pruned.is_empty() {
+        if self.retired.is_empty() {
             return;
         }
-        let retired: BTreeSet<&VersionId> =
-            self.retired.iter().map(|retired| &retired.id).collect();
-        let pruned = self.pruned.iter().filter(|id| retired.contains(id));
-        let both: BTreeSet<VersionId> = pruned.cloned().collect();
-        self.retired.retain(|retired| !both.contains(&retired.id));
-        self.pruned.retain(|id| !both.contains(id));
+        let pruned: BTreeSet<&VersionId> = self.pruned.iter().collect();
+        self.retired.retain(|retired| !pruned.contains(&retired.id));
     }
 }
 

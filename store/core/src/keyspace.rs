@@ -51,8 +51,6 @@ struct Present {
 /// A version that was removed from its history.
 pub(crate) struct PrunedVersion {
     pub(crate) id: VersionId,
-    /// The revision that had replaced it.
-    pub(crate) replaced_by: u64,
     /// The key's deletion, which was removed with its last version.
     pub(crate) deletion: Option<u64>,
 }
@@ -147,7 +145,6 @@ impl Keyspace {
                 key: key.clone(),
                 revision,
             },
-            replaced_by,
             deletion: deletion.map(|deletion| deletion.revision.get()),
         })
     }
@@ -474,7 +471,7 @@ mod tests {
             keys.put(&key, entry(revision));
             assert_eq!(keys.history_count(), 1);
             let forgotten = keys.prune_oldest(&key, mark).unwrap();
-            assert_eq!(forgotten.replaced_by, revision);
+            assert_eq!(forgotten.id.revision, revision - 1);
             assert_eq!(keys.history_count(), left, "forgotten with a mark: {mark}");
             assert_eq!((keys.version_count, keys.history_bytes), (0, 0));
         }

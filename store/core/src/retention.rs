@@ -221,10 +221,8 @@ fn prune(state: &mut State, key: &Key, mark: bool, effects: &mut Effects) {
     if let Some(deleted) = pruned.deletion.filter(|_| mark) {
         state.policies.raise_floor(key.as_bytes(), deleted);
     }
-    // Values that were replaced within the window have not been written to disk yet.
-    if !state.recent.holds(pruned.replaced_by) {
-        effects.pruned.push(pruned.id);
-    }
+    // Also if the value is still in the window, because a snapshot may have written it to disk.
+    effects.pruned.push(pruned.id);
 }
 
 /// Prunes the versions that were replaced first until all histories together are within their budget.

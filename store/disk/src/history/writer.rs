@@ -10,6 +10,7 @@
 //! fails is replaced by a new one, which is rebuilt from snapshot and log while the node runs. Failed
 //! attempts are repeated with increasing delays.
 
+mod pins;
 mod thread;
 
 use std::{
@@ -22,7 +23,8 @@ use holdfast_core::{Digest, RetiredValue, VersionId};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
-use self::thread::WriterThread;
+pub(crate) use self::pins::Pin;
+use self::{pins::Pins, thread::WriterThread};
 use super::{
     EngineError, HistoryEngine, HistoryError, HistoryReader, HistoryRow, HistoryStatus,
     memory::MemoryHistory,
@@ -69,6 +71,7 @@ pub(crate) struct HistoryWriter {
 
 struct Shared {
     queue: Mutex<Queue>,
+    pins: Pins,
     /// Signals that the queue has shrunk.
     space: Notify,
     reader: RwLock<Box<dyn HistoryReader>>,
@@ -90,8 +93,6 @@ struct Queue {
     /// Size of `to_insert`.
     to_insert_bytes: usize,
     to_remove: Vec<VersionId>,
-    /// Nothing is removed while a snapshot is being written.
-    pins: usize,
     /// A failed engine is being replaced, so nothing can be written.
     is_renewing: bool,
     is_closed: bool,
@@ -122,6 +123,7 @@ impl HistoryWriter {
         };
         let shared = Arc::new(Shared {
             queue: Mutex::default(),
+            pins: Pins::default(),
             space: Notify::new(),
             reader: RwLock::new(engine.reader()),
             status: RwLock::new(status),
@@ -239,10 +241,9 @@ impl HistoryWriter {
         self.send(Job::Replace(engine, rebuild));
     }
 
-    /// Prevents removals until the pin is dropped.
+    /// Prevents removals until the pin releases them or is dropped.
     pub(crate) fn pin(&self) -> Pin {
-        self.shared.queue.lock().pins += 1;
-        Pin(Arc::clone(&self.shared))
+        self.shared.pins.add()
     }
 
     /// Writes and flushes everything, stops the thread, and releases the files, so that the store can be opened
@@ -259,16 +260,6 @@ impl HistoryWriter {
     fn send(&self, job: Job) {
         // Fails only after `stop`, when nothing is stored any more.
         drop(self.jobs.send(job));
-    }
-}
-
-/// Prevents removals from the history.
-pub(crate) struct Pin(Arc<Shared>);
-
-impl Drop for Pin {
-    fn drop(&mut self) {
-        let mut queue = self.0.queue.lock();
-        queue.pins = queue.pins.saturating_sub(1);
     }
 }
 
@@ -300,14 +291,14 @@ impl Shared {
         }
     }
 
-    /// Takes the rows to insert, and the versions to remove unless there is a pin.
+    /// Takes the rows to insert, and the versions to remove that no snapshot needs.
     fn take(&self) -> (Vec<Arc<HistoryRow>>, Vec<VersionId>) {
+        let mut ids = std::mem::take(&mut self.queue.lock().to_remove);
+        let needed = self.pins.extract_needed(&mut ids);
+        // The rows come last, because a snapshot may insert a version just before it releases it.
         let mut queue = self.queue.lock();
+        queue.to_remove.extend(needed);
         queue.to_insert_bytes = 0;
-        let ids = match queue.pins {
-            0 => std::mem::take(&mut queue.to_remove),
-            _ => Vec::new(),
-        };
         (std::mem::take(&mut queue.to_insert), ids)
     }
 

@@ -66,13 +66,11 @@ impl SnapshotJob {
         let mut folder = inner.folder.lock();
         folder.covered = folder.covered.max(self.index);
         folder.note_or_warn(false);
-        drop(folder);
-        drop(self.pin);
         Ok(file)
     }
 
     /// `path` is named in errors.
-    fn write_into(&self, to: &mut dyn Write, path: &Path) -> Result<(), SnapshotError> {
+    pub(super) fn write_into(&self, to: &mut dyn Write, path: &Path) -> Result<(), SnapshotError> {
         if self.store.history_status() != HistoryStatus::Ready {
             return Err(SnapshotError::HistoryNotReady);
         }
@@ -84,38 +82,45 @@ impl SnapshotJob {
     }
 
     fn write_rows(&self, to: &mut dyn Write) -> Result<(), WriteError> {
+        let ids = self.state.older_values().map(|older| older.id);
+        self.pin.narrow_to(ids);
         let head = snapshot_head(self.index, &self.meta);
         let mut writer = SnapshotWriter::begin(to, &head)?;
         for row in self.state.rows() {
             self.check_not_cancelled()?;
             writer.row(&row)?;
         }
-        for OlderValue { id, digest, entry } in self.state.older_values() {
+        for older in self.state.older_values() {
             self.check_not_cancelled()?;
-            let row = match entry {
-                Some(entry) => {
-                    // A node that starts from this snapshot does not have the value in memory, so it
-                    // must be in the history, too.
-                    let value = entry.value.clone();
-                    let retired = RetiredValue { id, value, digest };
-                    // Not counted as growth, because a snapshot must not delay commands.
-                    self.store
-                        .0
-                        .history
-                        .insert(vec![retired.clone()], retired.value.size().cast_signed());
-                    HistoryRow::from(retired)
-                }
-                None => match self.store.0.history.row(&id, digest) {
-                    Ok(row) => row,
-                    // Lost on this node. Readers are told so.
-                    Err(HistoryError::Missing) => continue,
-                    Err(error) => return Err(WriteError::History(error)),
-                },
-            };
-            writer.history_row(&row.encode())?;
+            let row = self.read(&older)?;
+            self.pin.release(&older.id);
+            if let Some(row) = row {
+                writer.history_row(&row.encode())?;
+            }
         }
         writer.finish()?;
         Ok(())
+    }
+
+    /// The row of an older version. `None`: it is lost on this node, and readers are told so.
+    fn read(&self, older: &OlderValue) -> Result<Option<HistoryRow>, WriteError> {
+        let history = &self.store.0.history;
+        let Some(entry) = &older.entry else {
+            return match history.row(&older.id, older.digest) {
+                Ok(row) => Ok(Some(row)),
+                Err(HistoryError::Missing) => Ok(None),
+                Err(error) => Err(WriteError::History(error)),
+            };
+        };
+        // A node that starts from this snapshot does not have the value in memory, so it must be in the history, too.
+        let retired = RetiredValue {
+            id: older.id.clone(),
+            value: entry.value.clone(),
+            digest: older.digest,
+        };
+        // Not counted as growth, because a snapshot must not delay commands.
+        history.insert(vec![retired.clone()], retired.value.size().cast_signed());
+        Ok(Some(HistoryRow::from(retired)))
     }
 
     fn check_not_cancelled(&self) -> Result<(), WriteError> {

@@ -25,6 +25,7 @@ use crate::{
 
 mod backlog;
 mod damage;
+mod pins;
 mod rebuild;
 mod state_hashes;
 

@@ -33,7 +33,8 @@ async fn overwrite() {
         let began = Instant::now();
         while began.elapsed() < HALF {
             for number in 0..200 {
-                let value = format!("{:x<100}", rand::random::<u64>()).repeat(1_000);
+                let mut value = vec![0_u8; 100_000];
+                rand::fill(&mut value[..]);
                 client.put(format!("large/{number}"), value).await.unwrap();
             }
             let (memory, folder) = (memory_bytes(), folder_bytes(&site.dir(0)));
