@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, time::Duration};
 use holdfast_disk::{Log, LogError};
 use openraft::async_runtime::watch::WatchReceiver as _;
 use parking_lot::Mutex;
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio::time::Instant;
 
 use crate::{barrier::is_quorum, peer::channels::ANSWER_TIMEOUT, types::Raft};
 
@@ -50,8 +50,7 @@ pub(crate) fn shortage(log: &Log) -> Option<LogError> {
 /// Logs when the disk becomes full, and when it has space again.
 pub(crate) async fn report(log: Log) {
     let mut was_full = false;
-    let mut ticks = interval(CHECK_INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticks = crate::ticks(CHECK_INTERVAL);
     loop {
         ticks.tick().await;
         let shortage = shortage(&log);

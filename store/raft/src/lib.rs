@@ -67,6 +67,7 @@ mod status;
 #[cfg(test)]
 mod storage_suite;
 mod suspicion;
+mod ticks;
 mod types;
 
 pub use background::run_in_background;
@@ -82,3 +83,4 @@ pub use propose::Applied;
 pub use replica::Replica;
 pub use salvage::Salvaged;
 pub use status::{Leadership, PeerProgress, ReplicaHealth, ReplicaRole, ReplicaStatus};
+pub use ticks::ticks;

@@ -25,7 +25,9 @@ use std::sync::Arc;
 
 use tokio_util::task::TaskTracker;
 
-pub use self::rounds::{Rounds, ticks};
+pub use holdfast_raft::ticks;
+
+pub use self::rounds::Rounds;
 use crate::{context::NodeContext, identity::tls::NodeTls};
 
 /// Starts the tasks of the kernel and of all features.

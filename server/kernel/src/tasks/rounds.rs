@@ -1,12 +1,9 @@
-//! When a task looks for work. Waking up costs an idle node more than the work of its tasks.
+//! When a task looks for work.
 
-use std::{sync::LazyLock, time::Duration};
+use std::time::Duration;
 
-use holdfast_raft::{Leadership, StateChanges};
-use tokio::{
-    sync::watch,
-    time::{Instant, Interval, MissedTickBehavior, interval_at},
-};
+use holdfast_raft::{Leadership, StateChanges, ticks};
+use tokio::{sync::watch, time::Interval};
 
 use crate::context::NodeContext;
 
@@ -57,12 +54,4 @@ impl Rounds {
             _ = self.periods.tick() => {}
         }
     }
-}
-
-/// Ticks at once, and then together with the other tasks.
-pub fn ticks(period: Duration) -> Interval {
-    static START: LazyLock<Instant> = LazyLock::new(Instant::now);
-    let mut ticks = interval_at(*START, period);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
-    ticks
 }

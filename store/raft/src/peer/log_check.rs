@@ -76,6 +76,7 @@ impl LogCheck {
         {
             sleep(INTERVAL * 3 / 2).await;
         }
+        let mut ticks = crate::ticks(INTERVAL);
         loop {
             let peers = ReplicaStatus::of(&raft.metrics().borrow_watched()).nodes;
             let peers = || peers.iter().filter(|peer| peer.id.0 != self.id);
@@ -85,7 +86,11 @@ impl LogCheck {
             };
             // Silent peers delay the start by one interval at most.
             let pause = async {
-                sleep(INTERVAL).await;
+                if *self.has_started.borrow() {
+                    ticks.tick().await;
+                } else {
+                    sleep(INTERVAL).await;
+                }
                 self.has_started.send_replace(true);
             };
             tokio::join!(
