@@ -29,4 +29,5 @@ has_password again
 docker compose down
 docker volume rm holdfast_shop-agent
 docker compose up --detach --wait
-has_password "$(docker compose exec n1 kvctl secret get shop/password --reason test)"
+printf anew | docker compose exec -T n1 kvctl secret put shop/password -
+eventually has_password anew
