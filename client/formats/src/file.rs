@@ -16,7 +16,7 @@ use super::{
 /// A file of another program: its format, and what else decides how it is read and written.
 ///
 /// ```
-/// use holdfast_formats::{Dialect, FileFormat, SettingsFile};
+/// use holdfast_client::formats::{Dialect, FileFormat, SettingsFile};
 ///
 /// let mut file = SettingsFile::new(FileFormat::Ini);
 /// file.dialect = Some(Dialect::Php);

@@ -15,14 +15,16 @@ use crate::{SecretBytes, SecretType};
 /// be printed or serialized by accident: only [`Secret::expose`] and [`Secret::text`] give access.
 ///
 /// ```
-/// # use holdfast_seal::Secret;
+/// use holdfast_client::Secret;
+///
 /// let password = Secret::from("hunter2");
 /// assert_eq!(format!("{password:?}"), "Secret(..)");
 /// assert_eq!(password.text(), Ok("hunter2"));
 /// ```
 ///
 /// ```compile_fail,E0277
-/// # use holdfast_seal::Secret;
+/// use holdfast_client::Secret;
+///
 /// serde_json::to_string(&Secret::from("hunter2"));
 /// ```
 #[derive(Clone)]

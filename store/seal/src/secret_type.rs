@@ -5,7 +5,8 @@ use std::fmt;
 /// How to read the plaintext of a secret. The type never changes the bytes, so programs without types read the same ones.
 ///
 /// ```
-/// # use holdfast_seal::{Secret, SecretType};
+/// use holdfast_client::{Secret, secret::SecretType};
+///
 /// let pin = Secret::from("4711").with_type(SecretType::Integer);
 /// assert_eq!(pin.secret_type().as_str(), "integer");
 /// ```
