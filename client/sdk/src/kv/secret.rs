@@ -109,8 +109,8 @@ impl SecretsClient {
     ///   a [type](SecretType) and some nodes are too old for that.
     /// * [`WriteError::Denied`] if the client may not write the key.
     /// * [`WriteError::Refused`] if the cluster has no verified recovery key yet
-    ///   ([`Reason::NoKeyring`]), the write breaks a schema ([`Reason::Schema`]), or the store is
-    ///   full ([`Reason::StateFull`]).
+    ///   ([`Reason::NoKeyring`](crate::Reason::NoKeyring)), the write breaks a schema ([`Reason::Schema`](crate::Reason::Schema)), or the store is
+    ///   full ([`Reason::StateFull`](crate::Reason::StateFull)).
     /// * [`WriteError::Unreachable`] if no server accepts the request in time, and
     ///   [`WriteError::Unauthorized`] if authentication fails.
     ///
@@ -145,7 +145,7 @@ impl SecretsClient {
     ///
     /// * [`WriteError::Conflict`] if the key is not in the state that
     ///   [`SecretPutOptions::expected`] requires.
-    /// * [`WriteError::Refused`] with [`Reason::LeaseMissing`] if the lease has ended.
+    /// * [`WriteError::Refused`] with [`Reason::LeaseMissing`](crate::Reason::LeaseMissing) if the lease has ended.
     /// * The errors of [`SecretsClient::put`]. Only after [`WriteError::Unknown`] may the write
     ///   have been applied.
     ///
@@ -355,7 +355,7 @@ impl SecretsClient {
     /// After [`WriteError::Unknown`], the versions may have been destroyed. Repeat the call to
     /// complete it.
     ///
-    /// * [`WriteError::Refused`] if there is no such secret ([`Reason::KeyMissing`]), or if a
+    /// * [`WriteError::Refused`] if there is no such secret ([`Reason::KeyMissing`](crate::Reason::KeyMissing)), or if a
     ///   certificate, a named key or an app still uses it. Remove those with their own functions.
     /// * [`WriteError::Denied`] if the client may not delete the key.
     /// * [`WriteError::Invalid`] if the key is invalid.

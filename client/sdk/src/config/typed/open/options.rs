@@ -90,7 +90,7 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
     /// Sets a function that checks each new state of the settings before the service gets it.
     ///
     /// If the function returns an error or panics, the state is rejected: a running service keeps its settings, and
-    /// [`open`](Self::open) fails unless a cache has valid ones. The error appears in [`Config::status`], so it must not
+    /// [`open`](Self::open) fails unless a cache has valid ones. The error appears in [`Config::status`](crate::Config::status), so it must not
     /// contain secrets. A second call replaces the function.
     ///
     /// # Examples
@@ -148,7 +148,7 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
     }
 
     /// Sets how often the configuration verifies that it is current. The default is 2 seconds; see
-    /// [`MirrorOptions::check`].
+    /// [`MirrorOptions::check`](crate::MirrorOptions::check).
     pub fn check_every(mut self, check: Duration) -> Self {
         self.mirror.check = check;
         self
@@ -157,10 +157,10 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
     /// Keeps the accepted settings in a folder on this host, so that the service can start while no server responds.
     ///
     /// The cache is encrypted with a key derived from this client's private key. [`start`](Self::start) decides when it is
-    /// used. Create the client with [`Client::lazy`], which needs no server either.
+    /// used. Create the client with [`Client::lazy`](crate::Client::lazy), which needs no server either.
     ///
     /// Each service needs its own folder. If a restart overlaps, the new process only reads the cache until the old process
-    /// has ended, and [`Config::status`] says so.
+    /// has ended, and [`Config::status`](crate::Config::status) says so.
     ///
     /// Without this call, the client of an embedded replica keeps the last accepted state in the replica's folder.
     ///
@@ -190,7 +190,7 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
     }
 
     /// Keeps the accepted settings in a [cache folder](Self::cache), encrypted with the caller's key, such as a credential
-    /// from the service manager. A client from [`Client::agent`] has no private key, so its cache needs this call.
+    /// from the service manager. A client from [`Client::agent`](crate::Client::agent) has no private key, so its cache needs this call.
     pub fn cache_with_key(self, folder: impl Into<PathBuf>, key: Secret<[u8; 32]>) -> Self {
         let mut this = self.cache(folder);
         if let Some(cache) = &mut this.cache {
@@ -217,7 +217,7 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
     /// Allows an emergency override in this file, as written by [`Override::sign`](crate::config::Override::sign).
     ///
     /// An override has priority over the store for a limited time, and works while all servers are down. The file is
-    /// checked at startup and every second. [`Config::status`], the reports and the log show whether the override is in use
+    /// checked at startup and every second. [`Config::status`](crate::Config::status), the reports and the log show whether the override is in use
     /// or was rejected. Also set a [cache](Self::cache), which stores the identities that may sign.
     pub fn override_file(mut self, path: impl Into<PathBuf>) -> Self {
         self.override_file = Some(path.into());
