@@ -21,6 +21,7 @@ pub(super) struct Waiting {
 pub(crate) struct WaitReason(Arc<Mutex<Option<String>>>);
 
 impl WaitReason {
+    #[cfg(feature = "programs")]
     pub(crate) fn get(&self) -> Option<String> {
         self.0.lock().ok()?.clone()
     }
