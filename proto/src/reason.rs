@@ -24,14 +24,14 @@ macro_rules! reasons {
         }
 
         impl Reason {
-            /// As it stands in the metadata.
+            /// Returns the word that names the reason in a response's metadata, such as `lease_missing`.
             pub const fn as_str(self) -> &'static str {
                 match self {
                     $(Self::$name => $word,)*
                 }
             }
 
-            /// The gRPC code it comes with.
+            /// Returns the gRPC status code of a refusal with this reason.
             pub fn code(self) -> Code {
                 match self {
                     $(Self::$name => Code::$code,)*

@@ -291,7 +291,7 @@ impl Embedded {
     ///
     /// Whoever knows the secret can add a replica at an address of the list that has never joined, or whose member an
     /// administrator has removed within the last day. So a replica that has lost its folder joins again after you
-    /// [remove](holdfast_client::admin::ClusterClient::remove) its member.
+    /// [remove](holdfast_client::admin::ClusterClient::remove) its member, but only once, and within a day.
     pub fn bootstrap(
         self,
         secret: impl Into<String>,

@@ -68,6 +68,9 @@ pub enum ReadError {
         message: String,
     },
     /// The server rejected the request for another reason.
+    ///
+    /// After an embedded replica has stopped, its client returns this error with the reason
+    /// `stopped`; see [`Reason::Other`].
     #[error("{message} ({reason})")]
     Refused {
         /// The reason for the rejection, for programs to match.
@@ -95,6 +98,9 @@ pub enum WriteError {
         found: Option<Revision>,
     },
     /// Not applied: the server rejected the write.
+    ///
+    /// After an embedded replica has stopped, its client returns this error with the reason
+    /// `stopped`; see [`Reason::Other`].
     #[error("{message} (not applied: {reason})")]
     Refused {
         /// The reason for the rejection, for programs to match.
@@ -197,6 +203,9 @@ pub enum WatchError {
         message: String,
     },
     /// The server rejected the watch.
+    ///
+    /// After an embedded replica has stopped, its client returns this error with the reason
+    /// `stopped`; see [`Reason::Other`].
     #[error("{message} ({reason})")]
     Refused {
         /// The reason for the rejection, for programs to match.

@@ -20,7 +20,11 @@ macro_rules! reasons {
         #[non_exhaustive]
         pub enum Reason {
             $($(#[$doc])* $name,)*
-            /// A reason unknown to this version, or the name of the gRPC code if there is none.
+            /// A reason without a variant of its own, or the name of the gRPC code if the server sent no reason.
+            /// Compare it with [`Reason::as_str`].
+            ///
+            /// For example, `reason.as_str() == "stopped"` holds for the reads, writes and watches of an embedded
+            /// replica's client after `Node::shutdown`. Start the replica again, and use its new client.
             Other(String),
         }
 

@@ -152,7 +152,7 @@ impl TransitClient {
     /// Adds a version to a named key, and returns its number.
     ///
     /// The cluster activates the version when all [holders](Self::holders) have it. Older versions still decrypt until you
-    /// [retire](Self::retire) them.
+    /// [retire](Self::retire) them. [`TransitKey::rewrap`] shows how to wait for the activation.
     ///
     /// # Errors
     ///
@@ -186,6 +186,22 @@ impl TransitClient {
 
     /// Activates the newest version of a named key at once. A holder that lacks the version cannot decrypt new data until
     /// it reaches a server.
+    ///
+    /// # Errors
+    ///
+    /// * [`TransitError::Missing`] if there is no such key.
+    /// * [`TransitError::Read`] or [`TransitError::Write`] if no majority answers, or if the cluster refuses the request.
+    ///   Only after [`WriteError::Unknown`] may the version have been activated.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let name = "billing-data".parse()?;
+    /// client.transit().rotate(&name, "the key has leaked").await?;
+    /// client.transit().activate(&name, "cannot wait for all services").await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn activate(&self, name: &TransitName, note: &str) -> Result<(), TransitError> {
         while let Some(transaction) = self.get(name).await?.activation() {
             self.0.transact(transaction, note).await?;
@@ -203,6 +219,14 @@ impl TransitClient {
     /// * [`TransitError::Write`] while a [holder](Self::holders) may still encrypt with the version.
     /// * [`TransitError::Read`] or [`TransitError::Write`] if no majority answers, or if access is denied. Only after
     ///   [`WriteError::Unknown`] may the version have been destroyed.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// client.transit().retire(&"billing-data".parse()?, 1, "all rows were rewrapped").await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn retire(
         &self,
         name: &TransitName,
@@ -233,6 +257,21 @@ impl TransitClient {
     }
 
     /// Destroys all versions of a named key, and removes the key. A later key of this name continues with the next number.
+    /// What the key has encrypted can never be decrypted again.
+    ///
+    /// # Errors
+    ///
+    /// * [`TransitError::Missing`] if there is no such key.
+    /// * [`TransitError::Read`] or [`TransitError::Write`] if no majority answers, or if the cluster refuses the request.
+    ///   The call destroys one version at a time, so some versions may be gone after any error.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// client.transit().destroy(&"billing-data".parse()?, "the data was deleted").await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn destroy(&self, name: &TransitName, note: &str) -> Result<(), TransitError> {
         for version in self.get(name).await?.versions.into_keys() {
             self.destroy_version(name, version, note, v1::Intent::Deliberate)
@@ -247,6 +286,15 @@ impl TransitClient {
     /// # Errors
     ///
     /// Returns [`TransitError::Missing`] if there is no such key, and [`TransitError::Read`] if it cannot be read.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let key = client.transit().get(&"billing-data".parse()?).await?;
+    /// println!("version {} encrypts, and {} versions decrypt", key.active, key.versions.len());
+    /// # Ok(()) }
+    /// ```
     pub async fn get(&self, name: &TransitName) -> Result<KeyVersions, TransitError> {
         let key = self.read(name, Consistency::Linearizable).await?;
         key.exists()
@@ -255,6 +303,20 @@ impl TransitClient {
     }
 
     /// Returns the named keys that the caller may read, ordered by name.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`TransitError::Read`] if no majority answers, or if authentication fails.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// for key in client.transit().list().await? {
+    ///     println!("{} encrypts with version {}", key.name, key.active);
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub async fn list(&self) -> Result<Vec<KeyVersions>, TransitError> {
         let mut entries = Vec::new();
         for range in self
@@ -290,6 +352,11 @@ impl TransitClient {
 
     /// Returns the services and agents that decrypt with a named key, also those that are not running. Each has the
     /// versions up to the revision of its report.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`TransitError::Read`] if no majority answers, or if the cluster refuses the request. A key that does not exist
+    /// is no error.
     pub async fn holders(&self, name: &TransitName) -> Result<Vec<FleetEntry>, TransitError> {
         let mut entries = self.0.fleet().list(name.prefix()).await?.entries;
         entries.retain(|entry| entry.report.subject == crate::Subject::config(name.prefix()));

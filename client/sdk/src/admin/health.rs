@@ -78,6 +78,24 @@ impl ClusterClient {
     /// The client asks the other nodes if the first one has failed, was removed, is a standby
     /// without a leader, or is older than others. If only an older node responds, the findings are
     /// just its [`Status::problems`]. The same holds for an agent that allows only the status.
+    ///
+    /// # Errors
+    ///
+    /// * [`ReadError::Unreachable`] if no server responds in time, and [`ReadError::Unauthorized`]
+    ///   if authentication fails.
+    /// * [`ReadError::Denied`] if the client may not even read the [status](Self::status).
+    ///
+    /// A problem of the cluster, such as a lost majority, is a finding and no error.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// for finding in client.cluster().health().await?.findings {
+    ///     println!("{}: {}", finding.subject, finding.description);
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub async fn health(&self) -> Result<ClusterHealth, ReadError> {
         let first = match self.client.call(self.client.read_call(), ask).await {
             Ok(response) => Some(response.message),

@@ -149,6 +149,17 @@ impl CertificatesClient {
     ///
     /// Returns the errors of [`import`](Self::import). The cluster also refuses a certificate for a private key that it
     /// does not have.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_client::certificates::CertificateChain;
+    ///
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let answer = CertificateChain::from_pem(&std::fs::read("web.crt")?)?;
+    /// client.certificates().complete(&"web".parse()?, &answer, None, "signed by our CA").await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn complete(
         &self,
         name: &CertificateName,
@@ -161,6 +172,22 @@ impl CertificatesClient {
     }
 
     /// Stores a certificate whose private key is in a security module that every host can reach.
+    ///
+    /// # Errors
+    ///
+    /// Returns the errors of [`import`](Self::import). The cluster also refuses every purpose except TLS and signing.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_client::certificates::{CertificateChain, KeyUri};
+    ///
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let chain = CertificateChain::from_pem(&std::fs::read("web.crt")?)?;
+    /// let key: KeyUri = "pkcs11:token=shop;object=web".parse()?;
+    /// client.certificates().import_external(&"web".parse()?, &chain, &key, None, "new module").await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn import_external(
         &self,
         name: &CertificateName,
@@ -178,6 +205,22 @@ impl CertificatesClient {
 
     /// Stores CAs that services trust, without a private key. If the name belongs to a CA with a key, they replace the
     /// other CAs that are trusted besides that one.
+    ///
+    /// # Errors
+    ///
+    /// Returns the errors of [`import`](Self::import). The cluster also refuses the call if the list has no valid certificate
+    /// of a CA, or if the name belongs to a certificate with another purpose.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_client::rustls::pki_types::CertificateDer;
+    ///
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let root = CertificateDer::from(std::fs::read("partner-ca.der")?);
+    /// client.certificates().import_trusted(&"partners".parse()?, &[root], "new partner").await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn import_trusted(
         &self,
         name: &CertificateName,
@@ -233,6 +276,16 @@ impl CertificatesClient {
     ///
     /// Returns [`ReadError::Denied`] without the rule `read:certificates/`, and [`ReadError::Unreachable`] if no majority
     /// answers.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// for stored in client.certificates().list().await? {
+    ///     println!("{} was changed by {} at {}", stored.name, stored.author, stored.at);
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub async fn list(&self) -> Result<Vec<StoredCertificate>, ReadError> {
         self.list_below(CertificateName::PREFIX.as_bytes()).await
     }
@@ -288,6 +341,16 @@ impl CertificatesClient {
     /// * [`ReadError::Denied`] without the rule `read,reveal:certificates/NAME/`.
     /// * [`ReadError::Refused`] if the cluster has no usable private key for the certificate.
     /// * [`ReadError::Unreachable`] if no server answers.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let found = client.certificates().reveal(&"web".parse()?, "start of the proxy").await?;
+    /// let certificate = found.ok_or("no such certificate")?;
+    /// let (chain, private_key) = (certificate.chain(), certificate.key());
+    /// # Ok(()) }
+    /// ```
     pub async fn reveal(
         &self,
         name: &CertificateName,

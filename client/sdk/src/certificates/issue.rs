@@ -94,6 +94,20 @@ impl CertificatesClient {
     ///
     /// Returns the errors of [`issue_with`](Self::issue_with), and [`WriteError::Refused`] if the certificate exists. Nodes of
     /// earlier releases replace it instead.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_client::certificates::{CertificateProfile, IssueCertificate};
+    ///
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let request = IssueCertificate {
+    ///     names: vec!["shop.example.org".into()],
+    ///     ..IssueCertificate::default()
+    /// };
+    /// client.certificates().create(&"web".parse()?, request, CertificateProfile::default()).await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn create(
         &self,
         name: &CertificateName,
@@ -178,6 +192,10 @@ impl CertificatesClient {
 
     /// Creates a private key and a [signing request](Self::request) with a subject and usages. Empty fields of `profile` stay
     /// as they were.
+    ///
+    /// # Errors
+    ///
+    /// Returns the errors of [`request`](Self::request), and [`WriteError::Invalid`] if a node runs a release without profiles.
     pub async fn request_with(
         &self,
         name: &CertificateName,
@@ -215,6 +233,26 @@ impl CertificatesClient {
     }
 
     /// Renews a certificate before it is due, or creates the next signing request.
+    ///
+    /// # Errors
+    ///
+    /// * [`WriteError::Refused`] with [`Reason::KeyMissing`](crate::Reason::KeyMissing) if there is no such certificate. The
+    ///   reason is [`Reason::NotPossible`](crate::Reason::NotPossible) if the certificate was imported, if its settings were
+    ///   changed since it was issued, or if the service CA cannot sign.
+    /// * [`WriteError::Denied`] without the rule `write:certificates/NAME/`.
+    /// * [`WriteError::Unauthorized`] or [`WriteError::Unreachable`] if the cluster cannot be written.
+    /// * [`WriteError::Unknown`] if no response arrives in time. Only then may the certificate have been renewed.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let written = client.certificates().renew(&"web".parse()?, "before the holidays").await?;
+    /// if let Some(request) = written.signing_request {
+    ///     std::fs::write("web.csr", request)?; // another CA issues this certificate
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub async fn renew(
         &self,
         name: &CertificateName,

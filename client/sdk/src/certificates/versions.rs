@@ -21,6 +21,23 @@ pub enum CertificateVersion {
 impl CertificatesClient {
     /// Puts an earlier version of a certificate into use again, by default the one before the present one. The keys of all
     /// versions of an encryption certificate stay.
+    ///
+    /// # Errors
+    ///
+    /// * [`WriteError::Refused`] if no such version is kept ([`Reason::NotPossible`]), if the fingerprint matches several
+    ///   versions ([`Reason::Invalid`]), or if a retired private key would encrypt again ([`Reason::Destroyed`]).
+    /// * [`WriteError::Denied`] without the rule `write:certificates/NAME/`. A version with other names also needs
+    ///   `write:certificates/service-ca/`.
+    /// * [`WriteError::Unauthorized`] or [`WriteError::Unreachable`] if the cluster cannot be written.
+    /// * [`WriteError::Unknown`] if no response arrives in time. Only then may the version have been put into use.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// client.certificates().rollback(&"web".parse()?, None, "clients reject the new chain").await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn rollback(
         &self,
         name: &CertificateName,
@@ -36,7 +53,26 @@ impl CertificatesClient {
     }
 
     /// Adds a version of a certificate to the revocation list of the service CA, by default all versions that the history
-    /// knows. If the version in use is among them, a new one replaces it in the same revision.
+    /// knows. If the version in use is among them, a new one replaces it in the same revision. You cannot undo this.
+    ///
+    /// # Errors
+    ///
+    /// * [`WriteError::Refused`] with [`Reason::NotPossible`] if no such version is kept, or if no valid version is from a
+    ///   service CA that can sign revocation lists. The reason is [`Reason::Invalid`] if the fingerprint matches several versions.
+    /// * [`WriteError::Denied`] without the rules `write:certificates/NAME/` and `write:certificates/service-ca/`.
+    /// * [`WriteError::Unauthorized`] or [`WriteError::Unreachable`] if the cluster cannot be written.
+    /// * [`WriteError::Unknown`] if no response arrives in time. Only then may the version have been revoked.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_client::certificates::CertificateVersion;
+    ///
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let leaked = CertificateVersion::Fingerprint("3fa94c07".into());
+    /// client.certificates().revoke(&"web".parse()?, Some(leaked), "the key has leaked").await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn revoke(
         &self,
         name: &CertificateName,
@@ -51,6 +87,24 @@ impl CertificatesClient {
     }
 
     /// Discards a pending signing request and destroys its private key. Returns whether there was one.
+    ///
+    /// # Errors
+    ///
+    /// * [`WriteError::Denied`] without the rule `read,delete:certificates/NAME/`.
+    /// * [`WriteError::Unauthorized`] or [`WriteError::Unreachable`] if the cluster cannot be written.
+    /// * [`WriteError::Unknown`] if no response arrives in time. The request may have been discarded.
+    ///
+    /// The call makes several writes, so a part of them may have been applied after any error.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// if !client.certificates().cancel(&"web".parse()?, "wrong names").await? {
+    ///     println!("no request was pending");
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub async fn cancel(&self, name: &CertificateName, note: &str) -> Result<bool, WriteError> {
         let found = self.get(name).await.map_err(WriteError::before_writing)?;
         let Some(found) = found.filter(|found| found.signing_request.is_some()) else {
@@ -85,7 +139,27 @@ impl CertificatesClient {
     /// Destroys the private key of an older version, by the certificate's fingerprint, with its copies in the history.
     /// What was encrypted for it can never be decrypted again, unless another version has the same key.
     ///
-    /// Refused while a service may still encrypt with an older version.
+    /// # Errors
+    ///
+    /// * [`WriteError::Refused`] while a service may still encrypt with an older version, if the version is in use
+    ///   ([`Reason::NotPossible`]), or if no older version has this whole fingerprint ([`Reason::KeyMissing`]).
+    /// * [`WriteError::Denied`] without the rule `read,delete:certificates/NAME/`.
+    /// * [`WriteError::Unauthorized`] or [`WriteError::Unreachable`] if the cluster cannot be written.
+    /// * [`WriteError::Unknown`] if no response arrives in time. The key may have been destroyed.
+    ///
+    /// The call makes several writes, so a part of them may have been applied after any error.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let (certificates, name) = (client.certificates(), "mail".parse()?);
+    /// let stored = certificates.get(&name).await?.ok_or("no such certificate")?;
+    /// for old in stored.previous {
+    ///     certificates.retire(&name, &old.info().fingerprint, "all mail was encrypted again").await?;
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub async fn retire(
         &self,
         name: &CertificateName,
@@ -126,6 +200,24 @@ impl CertificatesClient {
 
     /// Destroys all private keys of a certificate irrevocably, and deletes it. Returns the number of keys deleted or
     /// destroyed; 0 if it does not exist.
+    ///
+    /// # Errors
+    ///
+    /// * [`WriteError::Invalid`] if the first read fails, also because it is denied or no server answers. Nothing was destroyed.
+    /// * [`WriteError::Refused`] if the cluster rejects one of the writes.
+    /// * [`WriteError::Denied`] without the rule `read,delete:certificates/NAME/`.
+    /// * [`WriteError::Unauthorized`] or [`WriteError::Unreachable`] if the cluster cannot be written.
+    /// * [`WriteError::Unknown`] if no response arrives in time. Keys may have been destroyed.
+    ///
+    /// The call makes several writes, so a part of them may have been applied after any error. Repeat the call to finish.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// client.certificates().destroy(&"web".parse()?, "the shop has closed").await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn destroy(&self, name: &CertificateName, note: &str) -> Result<u64, WriteError> {
         let keys = RangeOptions {
             keys_only: true,

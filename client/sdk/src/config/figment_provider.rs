@@ -31,7 +31,13 @@ pub struct ConfigProvider {
 
 impl Client {
     /// Reads the keys below a prefix once, as a source for figment. A [`Config`](crate::Config) also follows their changes,
-    /// and survives the loss of all servers.
+    /// and survives the loss of all servers. [`ConfigProvider`] has an example.
+    ///
+    /// # Errors
+    ///
+    /// * [`ConfigError::Denied`] if the client may not read the prefix.
+    /// * [`ConfigError::Read`] if the keys cannot be read for another reason, for example because no server answers.
+    /// * [`ConfigError::Key`] if a key below the prefix is neither a valid field nor an override.
     pub async fn figment(
         &self,
         prefix: impl Into<String>,

@@ -131,7 +131,7 @@ impl Client {
     /// let options = HistoryOptions { limit: 10, ..HistoryOptions::default() };
     /// for version in client.history("shop/greeting", options).await?.versions {
     ///     let entry = version.entry;
-    ///     println!("revision {} by {}: {}", entry.modified, entry.author, entry.note);
+    ///     println!("revision {} at {} by {}", entry.modified, entry.at, entry.author);
     /// }
     /// # Ok(()) }
     /// ```
@@ -302,6 +302,16 @@ impl Client {
     /// * [`WriteError::Unreachable`] if no server accepts the request in time, and
     ///   [`WriteError::Unauthorized`] if authentication fails.
     /// * [`WriteError::Unknown`] if the versions may have been discarded.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let written = client.put("shop/greeting", "hello").await?;
+    /// // Discards the older versions of all keys, not only of this one.
+    /// client.compact(written.revision).await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn compact(&self, revision: Revision) -> Result<(), WriteError> {
         let write = self.begin_write();
         let request = v1::CompactRequest {
@@ -324,6 +334,20 @@ impl Client {
     /// * [`WriteError::Unreachable`] if no server accepts the request in time, and
     ///   [`WriteError::Unauthorized`] if authentication fails.
     /// * [`WriteError::Unknown`] if the retention may have been set.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use std::time::Duration;
+    ///
+    /// use holdfast_client::kv::Retention;
+    ///
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let week = Duration::from_secs(7 * 24 * 60 * 60);
+    /// let retention = Retention { versions: 5, age: week, bytes: 64 * 1024 };
+    /// client.set_retention("shop/", Some(retention)).await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn set_retention(
         &self,
         prefix: impl Into<Vec<u8>>,

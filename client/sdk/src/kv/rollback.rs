@@ -101,6 +101,7 @@ impl Client {
     /// * [`WriteError::Refused`] if a needed version was pruned ([`Reason::Compacted`]) or
     ///   destroyed ([`Reason::Destroyed`]), or if more than 512 keys or 4 MiB would change
     ///   ([`Reason::TooMany`]). [`Client::rollback_with`] has options for these cases.
+    /// * [`WriteError::Refused`] with [`Reason::Future`] if revision `to` does not exist yet.
     /// * [`WriteError::Denied`] if the client may not change the keys.
     /// * [`WriteError::Unreachable`] if no server accepts the request in time, and
     ///   [`WriteError::Unauthorized`] if authentication fails.

@@ -41,8 +41,13 @@ pub struct Deleted {
 impl Client {
     /// Stores a value under a key, and replaces any earlier value.
     ///
-    /// A key has 1 to 1,024 bytes, and a value at most 1 MiB. The value keeps its type; see
-    /// [`Value`]. To store a secret, use [`SecretsClient::put`](crate::SecretsClient::put).
+    /// A key has 1 to 1,024 bytes, and a value at most 1 MiB. To store a secret, use
+    /// [`SecretsClient::put`](crate::SecretsClient::put).
+    ///
+    /// The value keeps its type; see [`Value`]. You can pass text (`&str`, `String`), an integer of
+    /// up to 64 bits, an `f64`, a `bool`, bytes (`Vec<u8>`, `&[u8]`), a list of texts
+    /// (`Vec<String>`, `Vec<&str>`), or JSON (a `serde_json::Value` or a reference to one). A
+    /// `Duration` becomes text such as `30s`.
     ///
     /// # Errors
     ///
@@ -51,9 +56,9 @@ impl Client {
     ///
     /// * [`WriteError::Invalid`] if the key is invalid, or the value is sealed or malformed JSON.
     /// * [`WriteError::Denied`] if the client may not write the key.
-    /// * [`WriteError::Refused`] if the value is too large ([`Reason::TooLarge`]) or breaks a
-    ///   schema ([`Reason::Schema`]), the key holds a secret ([`Reason::IsSecret`]), or the store
-    ///   is full ([`Reason::StateFull`]).
+    /// * [`WriteError::Refused`] if the value is too large ([`Reason::TooLarge`]), is NaN
+    ///   ([`Reason::Invalid`]) or breaks a schema ([`Reason::Schema`]), the key holds a secret
+    ///   ([`Reason::IsSecret`]), or the store is full ([`Reason::StateFull`]).
     /// * [`WriteError::Unreachable`] if no server accepts the request in time, and
     ///   [`WriteError::Unauthorized`] if authentication fails.
     ///
@@ -62,6 +67,7 @@ impl Client {
     /// ```no_run
     /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
     /// client.put("shop/greeting", "hello").await?;
+    /// client.put("shop/pool", serde_json::json!({ "size": 4 })).await?;
     /// let written = client.put("shop/timeout_seconds", 30).await?;
     /// println!("stored at revision {}", written.revision);
     /// # Ok(()) }
@@ -119,7 +125,8 @@ impl Client {
     ///
     /// * [`WriteError::Conflict`] if the key is not in the state that [`PutOptions::expected`]
     ///   requires.
-    /// * [`WriteError::Refused`] with [`Reason::LeaseMissing`] if the lease has ended.
+    /// * [`WriteError::Refused`] with [`Reason::LeaseMissing`] if the lease has ended, or with
+    ///   [`Reason::TooLarge`] if the note is longer than 1,024 bytes.
     /// * The errors of [`Client::put`]. Only after [`WriteError::Unknown`] may the write have been
     ///   applied.
     ///
@@ -349,6 +356,7 @@ impl Client {
     ///
     /// # Errors
     ///
+    /// * [`ReadError::Invalid`] if the transaction is invalid, for example if it writes a key twice.
     /// * [`ReadError::Denied`] if the client may not read the keys of the transaction.
     /// * [`ReadError::Unreachable`] if no server responds in time, and [`ReadError::Unauthorized`]
     ///   if authentication fails.

@@ -198,6 +198,14 @@ impl TransitKey {
     }
 
     /// Returns the versions of this key that the cluster was last known to have.
+    ///
+    /// # Errors
+    ///
+    /// * [`TransitError::Missing`] if the key does not exist.
+    /// * [`TransitError::Unavailable`] if this process knows no version, and no server answers within 5 seconds.
+    /// * [`TransitError::Read`] if the cluster denies the key to this identity, or if a server is needed and the read
+    ///   fails.
+    /// * [`TransitError::NotPossible`] if the stored records of the key are invalid.
     pub async fn versions(&self) -> Result<KeyVersions, TransitError> {
         self.check_allowed()?;
         match self.known()? {

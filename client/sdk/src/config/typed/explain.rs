@@ -33,6 +33,27 @@ pub struct LayerEntry {
 impl Client {
     /// Returns the layers of a configuration key such as `billing/timeout`, and the one that
     /// applies at a place. Pass the cluster-wide key, without `@`.
+    ///
+    /// # Errors
+    ///
+    /// * [`ReadError::Invalid`] if the key contains `@` or is not UTF-8.
+    /// * [`ReadError::Denied`] if the client may not read the key and its overrides.
+    /// * [`ReadError::Unreachable`] if no server responds in time, and [`ReadError::Unauthorized`]
+    ///   if authentication fails.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_client::{Key, Place};
+    ///
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let (key, place) = (Key::new("billing/timeout")?, Place::default().node("db7"));
+    /// let layers = client.config_layers(&key, &place).await?;
+    /// if let Some(used) = layers.entries.iter().find(|layer| layer.counts) {
+    ///     println!("db7 uses {}", used.entry.key);
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub async fn config_layers(&self, key: &Key, place: &Place) -> Result<ConfigLayers, ReadError> {
         let text = key.as_str().filter(|text| !text.contains('@'));
         let Some(text) = text else {

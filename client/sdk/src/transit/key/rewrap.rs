@@ -22,10 +22,20 @@ impl TransitKey {
     ///
     /// # Examples
     ///
+    /// A new version becomes active when all [holders](crate::transit::TransitClient::holders) have it. That usually takes a
+    /// second or two, but longer while a holder is down. So wait after a rotation:
+    ///
     /// ```no_run
+    /// use std::time::Duration;
+    ///
     /// use futures::future::try_join_all;
     ///
-    /// # async fn example(key: holdfast_client::transit::TransitKey, rows: Vec<(String, String)>) -> Result<(), Box<dyn std::error::Error>> {
+    /// # async fn example(client: holdfast_client::Client, key: holdfast_client::transit::TransitKey, rows: Vec<(String, String)>) -> Result<(), Box<dyn std::error::Error>> {
+    /// let name = "billing-data".parse()?;
+    /// let version = client.transit().rotate(&name, "yearly rotation").await?;
+    /// while client.transit().get(&name).await?.active < version {
+    ///     tokio::time::sleep(Duration::from_millis(500)).await;
+    /// }
     /// let calls = rows.iter().map(|(id, ciphertext)| key.rewrap(ciphertext, id.as_bytes()));
     /// let ciphertexts: Vec<String> = try_join_all(calls).await?;
     /// # Ok(()) }
