@@ -12,24 +12,30 @@ use holdfast_kernel::{
 use holdfast_proto::{log::v1 as log, v1};
 use holdfast_raft::{InitializeError, PeerNode};
 
-/// Forms the cluster if this is its first node on its first start. Then waits until the node is a member, and records that
-/// it was ready.
+/// Forms the cluster if this is its first node on its first start. As soon as the node is a member, records that
+/// it has served.
 pub(super) async fn run(context: Arc<NodeContext>, dir: Arc<NodeDir>, identity: Identity) {
     let public_key = match identity {
         Identity::Node { public_key, .. } => public_key,
         Identity::Client { .. } => Bytes::new(),
     };
-    if dir.configuration().founder && dir.is_first_start() {
-        form_cluster(&context, &dir, public_key).await;
-    }
-    loop {
-        if context.read(|state| state.member(context.id).is_some()) {
-            if let Err(error) = dir.mark_started() {
-                tracing::warn!(%error, "could not record that the node was ready");
-            }
-            return;
+    let founds = dir.configuration().founder && dir.is_first_start();
+    let forming = async {
+        if founds {
+            form_cluster(&context, &dir, public_key).await;
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+    };
+    // A founder accepts writes before its last step has ended.
+    tokio::join!(forming, mark_when_member(&context, &dir));
+}
+
+async fn mark_when_member(context: &NodeContext, dir: &NodeDir) {
+    let mut changes = context.replica.state_changes();
+    while context.read(|state| state.member(context.id).is_none()) {
+        changes.next().await;
+    }
+    if let Err(error) = dir.mark_started() {
+        tracing::warn!(%error, "could not record that the node was ready");
     }
 }
 
