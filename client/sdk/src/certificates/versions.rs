@@ -203,7 +203,6 @@ impl CertificatesClient {
     ///
     /// # Errors
     ///
-    /// * [`WriteError::Invalid`] if the first read fails, also because it is denied or no server answers. Nothing was destroyed.
     /// * [`WriteError::Refused`] if the cluster rejects one of the writes.
     /// * [`WriteError::Denied`] without the rule `read,delete:certificates/NAME/`.
     /// * [`WriteError::Unauthorized`] or [`WriteError::Unreachable`] if the cluster cannot be written.
@@ -224,9 +223,7 @@ impl CertificatesClient {
             ..RangeOptions::default()
         };
         let page = self.client.range_all(name.range(), keys).await;
-        let page = page.map_err(|error| WriteError::Invalid {
-            message: format!("the certificate could not be read: {error}"),
-        })?;
+        let page = page.map_err(WriteError::before_writing)?;
         let mut count = 0;
         for entry in page
             .entries
