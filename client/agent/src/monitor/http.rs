@@ -137,5 +137,6 @@ fn readiness(shared: &Shared) -> (StatusCode, String) {
     }
 }
 
-const OTHER_CLUSTER: &str = "the servers belong to another cluster, so the agent keeps its last state and gets no changes; \
-    restore a backup with `kvd restore --keep-identity`, or give the agent an identity of the new cluster and an empty state";
+const OTHER_CLUSTER: &str = "only a server of another cluster answers, so the agent keeps its last state and gets no changes; \
+    start the nodes of the agent's cluster; if that cluster is lost, restore a backup with `kvd restore --keep-identity`, \
+    or give the agent an identity of the new cluster and an empty state";
