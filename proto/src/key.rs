@@ -52,18 +52,16 @@ pub enum KeyError {
 }
 
 impl Key {
-    /// Creates a key that can share `bytes`.
-    pub fn new(bytes: impl Into<Bytes>) -> Result<Self, KeyError> {
-        let bytes = bytes.into();
-        match bytes.len() {
-            length if (SHORT + 1..=limits::KEY_BYTES).contains(&length) => {
-                Ok(Self(Repr::Long(bytes)))
-            }
-            _ => Self::copied(&bytes),
-        }
+    /// Creates a key from text or bytes, which may be borrowed.
+    ///
+    /// # Errors
+    ///
+    /// [`KeyError::Empty`] or [`KeyError::TooLong`], unless there are 1 to [`limits::KEY_BYTES`] bytes.
+    pub fn new(bytes: impl AsRef<[u8]>) -> Result<Self, KeyError> {
+        Self::copied(bytes.as_ref())
     }
 
-    /// Creates a key from a copy of `bytes`. Use this if they belong to a larger buffer.
+    /// Creates a key from a slice of bytes, as [`Key::new`] does.
     pub fn copied(bytes: &[u8]) -> Result<Self, KeyError> {
         match bytes.len() {
             0 => Err(KeyError::Empty),
@@ -270,8 +268,8 @@ impl KeyRange {
     }
 
     /// Creates the range of all keys that begin with `prefix`. An empty prefix selects all keys.
-    pub fn prefix(prefix: impl Into<Bytes>) -> Self {
-        let start = prefix.into();
+    pub fn prefix(prefix: impl AsRef<[u8]>) -> Self {
+        let start = Bytes::copy_from_slice(prefix.as_ref());
         let end = match successor(&start) {
             Some(end) => End::Before(end),
             None => End::Unbounded,
@@ -281,9 +279,9 @@ impl KeyRange {
 
     /// Creates the range from `start` up to but excluding `end`. If `end` is `None`, the range has
     /// no upper bound.
-    pub fn between(start: impl Into<Bytes>, end: Option<Bytes>) -> Self {
+    pub fn between(start: impl AsRef<[u8]>, end: Option<Bytes>) -> Self {
         Self {
-            start: start.into(),
+            start: Bytes::copy_from_slice(start.as_ref()),
             end: end.map_or(End::Unbounded, End::Before),
         }
     }
@@ -360,7 +358,7 @@ impl KeyRange {
 /// Selects all keys that begin with the text.
 impl From<&str> for KeyRange {
     fn from(prefix: &str) -> Self {
-        Self::prefix(prefix.to_owned())
+        Self::prefix(prefix)
     }
 }
 
@@ -374,7 +372,7 @@ impl From<&&str> for KeyRange {
 /// Selects all keys that begin with the text.
 impl From<&String> for KeyRange {
     fn from(prefix: &String) -> Self {
-        Self::prefix(prefix.clone())
+        Self::prefix(prefix)
     }
 }
 
@@ -458,18 +456,16 @@ mod tests {
         });
         let texts: Vec<Vec<u8>> = texts.collect();
         for one in &texts {
-            let key = Key::new(one.clone()).unwrap();
+            let key = Key::new(one).unwrap();
             assert_eq!((key.as_bytes(), &key.to_bytes()[..]), (&one[..], &one[..]));
             for other in &texts {
-                let other_key = Key::new(other.clone()).unwrap();
+                let other_key = Key::new(other).unwrap();
                 assert_eq!(key.cmp(&other_key), one.cmp(other), "{key} {other_key}");
                 assert_eq!(key == other_key, one == other, "{key} {other_key}");
             }
         }
-        let keys: std::collections::HashSet<Key> = texts
-            .iter()
-            .map(|text| Key::new(text.clone()).unwrap())
-            .collect();
+        let keys: std::collections::HashSet<Key> =
+            texts.iter().map(|text| Key::new(text).unwrap()).collect();
         assert!(texts.iter().all(|text| keys.contains(&text[..])));
     }
 

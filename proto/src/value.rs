@@ -11,15 +11,15 @@ use crate::{key::write_bytes, v1};
 
 /// The typed value of a key.
 ///
-/// Text, numbers, booleans and durations convert into a value with `into`, so a write takes them
-/// directly. `Debug` shows only the kind and the size, because any value may be confidential.
+/// Text, numbers, booleans, durations, bytes, lists of strings and a `serde_json::Value` convert into a value, so a write takes
+/// them directly. `Debug` shows only the kind and the size, because any value may be confidential.
 #[derive(Clone, PartialEq)]
 pub enum Value {
     /// UTF-8 text.
     Text(String),
     /// A signed integer.
     Integer(i64),
-    /// A floating-point number. [`Value::try_from`] refuses NaN.
+    /// A floating-point number. A write of NaN is refused.
     Float(f64),
     /// True or false.
     Boolean(bool),
@@ -35,15 +35,22 @@ pub enum Value {
 
 /// The kind of a [`Value`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[allow(missing_docs)]
 pub enum ValueKind {
+    /// UTF-8 text.
     Text,
+    /// A signed integer.
     Integer,
+    /// A floating-point number.
     Float,
+    /// True or false.
     Boolean,
+    /// A JSON document.
     Json,
+    /// Binary data.
     Bytes,
+    /// A list of strings.
     List,
+    /// A secret.
     Sealed,
 }
 
@@ -364,6 +371,12 @@ impl From<Bytes> for Value {
 /// A JSON value becomes one [`Value::Json`], also if it is only a number or a string.
 impl From<serde_json::Value> for Value {
     fn from(json: serde_json::Value) -> Self {
+        Self::from(&json)
+    }
+}
+
+impl From<&serde_json::Value> for Value {
+    fn from(json: &serde_json::Value) -> Self {
         Self::Json(json.to_string())
     }
 }

@@ -195,7 +195,7 @@ impl Escrow {
             return Ok(());
         }
         self.checked = None;
-        let (key, lock) = (Key::new(record.key.clone())?, self.file.lock().await?);
+        let (key, lock) = (Key::new(&record.key)?, self.file.lock().await?);
         let result = program::verify(&self.settings, &key, &record.protector, lock).await?;
         self.checked = Some(Checked::new(result));
         Ok(())

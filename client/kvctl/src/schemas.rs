@@ -167,7 +167,7 @@ pub(crate) async fn warn_about_proposal(output: &Output, client: &Client, change
     }
     let keys = change.keys.iter();
     let keys: Vec<_> = keys
-        .filter_map(|proposed| Some((Key::new(proposed.key.clone()).ok()?, &proposed.value)))
+        .filter_map(|proposed| Some((Key::new(&proposed.key).ok()?, &proposed.value)))
         .collect();
     warn_about_refused(
         output,

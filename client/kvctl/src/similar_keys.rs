@@ -91,7 +91,7 @@ fn as_typed(key: &Key) -> Vec<u8> {
 async fn neighbours(client: &Client, key: &Key, wanted: &[Vec<u8>]) -> Vec<Entry> {
     let typed = as_typed(key);
     let first = typed.split(|byte| is_separator(*byte)).next();
-    let range = KeyRange::prefix(first.unwrap_or_default().to_vec());
+    let range = KeyRange::prefix(first.unwrap_or_default());
     let options = RangeOptions {
         keys_only: true,
         limit: (wanted.len() as u64 * PAGE_KEYS).min(MAX_PAGE_KEYS),

@@ -14,7 +14,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
     // All pages come from the same revision.
     let page = client
-        .range_all(KeyRange::prefix(prefix.clone()), RangeOptions::default())
+        .range_all(KeyRange::prefix(&prefix), RangeOptions::default())
         .await?;
     println!("{} keys at revision {}", page.entries.len(), page.revision);
     for entry in &page.entries {

@@ -292,7 +292,7 @@ impl NodeContext {
             for step in write.change.steps() {
                 match step {
                     Step::Put(put) => permit.read(&KeyRange::single(
-                        &Key::new(put.key.clone()).map_err(status::invalid)?,
+                        &Key::new(&put.key).map_err(status::invalid)?,
                     ))?,
                     Step::Delete(range) | Step::Compare(range) => permit.read(&range)?,
                 }

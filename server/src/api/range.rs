@@ -25,7 +25,7 @@ pub(in crate::api) async fn range(
 ) -> Result<v1::RangeResponse, Status> {
     let mut wanted = Wanted::of(&request);
     let range = convert::range(request.range)?;
-    if !request.folder.is_empty() && !range.is_within(&KeyRange::prefix(request.folder.clone())) {
+    if !request.folder.is_empty() && !range.is_within(&KeyRange::prefix(&request.folder)) {
         return Err(status::invalid("the range must be within the folder"));
     }
     context.freshen(request.consistency, deadline).await?;

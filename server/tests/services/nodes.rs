@@ -231,7 +231,7 @@ pub(crate) fn put(key: &str, value: &str) -> v1::PutRequest {
 }
 
 pub(crate) fn prefix(prefix: &str) -> Option<v1::KeyRange> {
-    Some(holdfast_proto::KeyRange::prefix(prefix.as_bytes().to_vec()).into())
+    Some(holdfast_proto::KeyRange::prefix(prefix.as_bytes()).into())
 }
 
 pub(crate) fn single(key: &str) -> Option<v1::KeyRange> {

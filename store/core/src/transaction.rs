@@ -65,7 +65,7 @@ pub(crate) fn delete(
         let Some(key) = range.as_single() else {
             return Err(Cause::ExpectedOfRange.into());
         };
-        if let Ok(key) = Key::new(key.clone()) {
+        if let Ok(key) = Key::new(key) {
             check_expected(&key, state.keys.current(key.as_bytes()), Some(expected))?;
         }
     }

@@ -133,7 +133,7 @@ impl ProposedChange {
             require(key.starts_with(folder), || {
                 format!("{key} is not under {folder}")
             })?;
-            Key::new(key.clone())?;
+            Key::new(key)?;
         }
         Ok(change)
     }
@@ -209,7 +209,7 @@ impl ProposedChange {
     /// Adds the proposed values to a transaction, which then fails if one of their keys has changed.
     pub fn apply(&self, mut change: Transaction) -> Result<Transaction, KeyError> {
         for proposed in &self.keys {
-            let key = Key::new(proposed.key.clone())?;
+            let key = Key::new(&proposed.key)?;
             change = change
                 .when(Condition::unchanged(&key, proposed.replaces))
                 .then(match &proposed.value {

@@ -5,7 +5,7 @@
 use std::{collections::BTreeMap, net::TcpListener, path::Path, time::Duration};
 
 use holdfast_client::{
-    Client, ClientKey, ClientOptions, ConnectError, Context, HistoryOptions, Key, Place,
+    Client, ClientKey, ClientOptions, ConnectError, Context, HistoryOptions, Key, KeyRange, Place,
     RangeOptions, Revision, Rule, Secret, Value, WatchItem, WatchOptions, WriteError,
     kv::Timestamp,
 };
@@ -119,7 +119,7 @@ async fn a_reader_waits_for_every_kind_of_write() {
     let whole = BTreeMap::from([("c", 3)]);
     let saved = client.put_config("shop/", &whole).await.unwrap();
     assert!(config.wait_for(saved.revision, TIMEOUT).await);
-    assert_eq!(keys(), ["c"]);
+    assert_eq!(format!("{:?}", config.load()), r#"{"c": 3}"#);
 
     let nothing = client.delete("shop/none").await.unwrap();
     assert!(config.wait_for(nothing.revision, Duration::ZERO).await);
@@ -136,6 +136,13 @@ async fn a_loop_over_borrowed_texts_names_keys_and_ranges() {
         let page = client.range_all(key, RangeOptions::default()).await;
         assert_eq!(page.unwrap().entries.len(), 1);
     }
+    let typed = String::from("shop/a");
+    let (key, prefix) = (typed.as_str(), &typed[..5]);
+    assert!(client.get(Key::new(key).unwrap()).await.unwrap().is_some());
+    for range in [KeyRange::prefix(prefix), KeyRange::between(key, None)] {
+        let page = client.range_all(range, RangeOptions::default()).await;
+        assert_eq!(page.unwrap().entries.len(), 2);
+    }
 }
 
 #[tokio::test]
@@ -144,7 +151,8 @@ async fn a_json_value_reads_back_equal() {
     let mut random = StdRng::seed_from_u64(1);
     for _ in 0..100 {
         let json = any_json(&mut random, 3);
-        client.put("shop/json", json.clone()).await.unwrap();
+        client.put("shop/json", &json).await.unwrap();
+        assert_eq!(Value::from(json.clone()), Value::from(&json));
         let read = client.get_as::<Json>("shop/json").await.unwrap();
         assert_eq!(read, Some(json));
     }

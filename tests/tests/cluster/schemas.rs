@@ -103,7 +103,7 @@ async fn what_a_service_does_not_accept_is_refused_and_can_be_forced() {
     assert_eq!(client.get_as::<u16>(timeout).await.unwrap(), Some(45));
 
     // A transaction is checked as a whole.
-    let key = |name: &str| Key::new(name.to_owned()).unwrap();
+    let key = |name: &str| Key::new(name).unwrap();
     let wrong = Transaction::new()
         .then(Operation::put(&key("billing/database/host"), "db2"))
         .then(Operation::put(&key(timeout), 0));

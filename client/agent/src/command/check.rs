@@ -65,7 +65,7 @@ async fn warn_of_unreadable_prefixes(settings: &Settings, client: &Client) {
         .flat_map(|vault| &vault.allow)
         .flat_map(|allow| allow.access().prefixes);
     for prefix in users.chain(tokens).collect::<BTreeSet<_>>() {
-        let range = Some(KeyRange::prefix(prefix.clone()));
+        let range = Some(KeyRange::prefix(&prefix));
         if client
             .access()
             .can("", Capability::Read, range)

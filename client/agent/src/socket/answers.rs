@@ -78,7 +78,7 @@ fn is_ahead(
     (prefix, reveals): &(String, bool),
     answer: &Snapshot,
 ) -> bool {
-    let range = KeyRange::prefix(prefix.clone());
+    let range = KeyRange::prefix(prefix);
     let mirror = if *reveals {
         mirrors.revealing(&range)
     } else {

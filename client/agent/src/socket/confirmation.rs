@@ -77,7 +77,7 @@ fn copy(
     caller: &str,
     selector: &Selector,
 ) -> Option<(v1::FolderCopy, Snapshot)> {
-    let range = KeyRange::prefix(prefix.to_owned());
+    let range = KeyRange::prefix(prefix);
     let mirror = shared.mirrors.revealing(&range)?;
     let (view, mut snapshot, mut chosen) = (mirror.view(), Snapshot::default(), BTreeMap::new());
     let mut copy = v1::FolderCopy {

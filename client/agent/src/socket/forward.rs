@@ -93,7 +93,7 @@ pub(super) async fn reveal(
     if request.consistency() == v1::Consistency::Local {
         shared
             .mirrors
-            .until_started(&KeyRange::prefix(request.key.clone()))
+            .until_started(&KeyRange::prefix(&request.key))
             .await;
     }
     let caller = caller.peer.to_string();
@@ -142,7 +142,7 @@ fn is_outdated(
     request: &v1::RevealRequest,
     response: &Result<Response<Bytes>, Status>,
 ) -> bool {
-    let Ok(key) = Key::new(request.key.clone()) else {
+    let Ok(key) = Key::new(&request.key) else {
         return false;
     };
     let Some((view, _)) = shared.mirrors.copy(&KeyRange::single(&key), 0) else {

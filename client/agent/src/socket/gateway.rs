@@ -150,7 +150,7 @@ impl Gateway {
 
     /// The view of a mirror that contains the prefix.
     pub(crate) fn mirrored(&self, prefix: &str) -> Option<Arc<MirrorView>> {
-        let range = KeyRange::prefix(prefix.to_owned());
+        let range = KeyRange::prefix(prefix);
         Some(self.shared.mirrors.covering(&range)?.view())
     }
 
@@ -205,7 +205,7 @@ impl Gateway {
     async fn read_pages(&self, query: Query<'_>, source: Source) -> Result<Snapshot, Status> {
         let path = PathAndQuery::from_static("/holdfast.v1.Kv/Range");
         let prefix = Bytes::from(query.prefix.to_owned());
-        let mut range = KeyRange::prefix(prefix.clone());
+        let mut range = KeyRange::prefix(&prefix);
         let mut snapshot = Snapshot {
             revision: query.revision,
             is_stale: source != Source::Quorum,

@@ -42,8 +42,7 @@ impl PreloadedMirrors {
 
     /// After a start, waits for the mirrors of a range. Only they can tell that a node has an older state than the cache.
     pub(super) async fn until_started(&self, range: &KeyRange) {
-        let covers =
-            |(prefix, _): &(String, bool)| range.is_within(&KeyRange::prefix(prefix.clone()));
+        let covers = |(prefix, _): &(String, bool)| range.is_within(&KeyRange::prefix(prefix));
         let mut starting = self.starting.subscribe();
         let started = starting.wait_for(|starting| !starting.iter().any(covers));
         drop(timeout_at(self.start_deadline, started).await);
@@ -160,7 +159,7 @@ impl PreloadedMirrors {
     fn find(&self, range: &KeyRange, must_reveal: bool) -> Option<Mirror> {
         let mirrors = self.mirrors.read();
         let matching = mirrors.iter().filter(|((prefix, reveals), _)| {
-            (*reveals || !must_reveal) && range.is_within(&KeyRange::prefix(prefix.clone()))
+            (*reveals || !must_reveal) && range.is_within(&KeyRange::prefix(prefix))
         });
         // If the cluster denies a prefix to the agent, its old copy must not be served.
         let allowed = matching.filter(|(_, mirror)| !mirror.is_denied());

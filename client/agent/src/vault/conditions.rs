@@ -28,7 +28,7 @@ pub(super) fn if_unchanged(
     for entry in folder.entries().take(MAX_FIELDS) {
         conditions.push(Condition::exists(&key_of(entry)?));
     }
-    let mut rest = KeyRange::prefix(prefix.to_owned());
+    let mut rest = KeyRange::prefix(prefix);
     let limit = limits::TRANSACTION_OPERATIONS - conditions.len() - 1;
     for deeper in mirrored
         .map(|view| busiest(view, prefix, limit))
@@ -50,7 +50,7 @@ pub(super) fn if_unchanged(
 
 /// The prefixes of the folders directly below `prefix` that were written last.
 fn busiest(view: &MirrorView, prefix: &str, limit: usize) -> BTreeSet<String> {
-    let range = KeyRange::prefix(prefix.to_owned());
+    let range = KeyRange::prefix(prefix);
     let mut entries: Vec<_> = view.range(&range).collect();
     entries.sort_by_key(|entry| Reverse(entry.modified));
     let mut folders = BTreeSet::new();

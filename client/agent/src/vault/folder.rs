@@ -154,7 +154,7 @@ pub(super) fn is_lock(prefix: &str, entry: &v1::Entry) -> bool {
 }
 
 pub(super) fn key_of(entry: &v1::Entry) -> Result<Key, Failure> {
-    Key::new(entry.key.clone()).map_err(Failure::invalid)
+    Key::new(&entry.key).map_err(Failure::invalid)
 }
 
 /// `None` for a secret.

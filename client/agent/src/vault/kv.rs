@@ -57,7 +57,7 @@ pub(super) async fn route(
             "the path is empty or too long, or has an @ or an empty part",
         ));
     }
-    let range = KeyRange::prefix(prefix.clone());
+    let range = KeyRange::prefix(&prefix);
     let call = Call {
         api,
         token,

@@ -81,10 +81,7 @@ async fn find(typed: &str) -> Option<BTreeSet<String>> {
         consistency: Consistency::Local,
         ..RangeOptions::default()
     };
-    let page = client
-        .range(KeyRange::prefix(typed.to_owned()), options)
-        .await
-        .ok()?;
+    let page = client.range(KeyRange::prefix(typed), options).await.ok()?;
     let keys = page.entries.iter().map(|entry| entry.key.to_string());
     Some(
         keys.map(|key| up_to_next_level(&key, typed.len()))

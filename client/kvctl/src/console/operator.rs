@@ -102,7 +102,7 @@ impl Default for Operator {
 impl Ranges {
     /// Whether they have all keys with a prefix.
     pub(super) fn cover(&self, prefix: &str) -> bool {
-        let keys = KeyRange::prefix(prefix.to_owned());
+        let keys = KeyRange::prefix(prefix);
         self.0.iter().any(|range| keys.is_within(range))
     }
 

@@ -116,8 +116,7 @@ impl Console {
         capability: Capability,
         prefix: &[u8],
     ) -> Result<bool, CommandError> {
-        self.may_in(capability, KeyRange::prefix(prefix.to_vec()))
-            .await
+        self.may_in(capability, KeyRange::prefix(prefix)).await
     }
 
     /// The parts of a prefix in which the operator has a capability.
@@ -126,7 +125,7 @@ impl Console {
         capability: Capability,
         prefix: &[u8],
     ) -> Result<Vec<KeyRange>, CommandError> {
-        let range = KeyRange::prefix(prefix.to_vec());
+        let range = KeyRange::prefix(prefix);
         Ok(self.client.access().allowed(capability, range).await?)
     }
 

@@ -23,7 +23,7 @@ impl Prefix {
 
     /// The selected keys except [`Self::key`].
     pub(crate) fn range(&self) -> KeyRange {
-        KeyRange::prefix(self.beginning.clone())
+        KeyRange::prefix(&self.beginning)
     }
 
     /// The key that reads include.

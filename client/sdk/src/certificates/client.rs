@@ -293,7 +293,7 @@ impl CertificatesClient {
     /// Those whose keys have this prefix, for a client that may not read all.
     #[doc(hidden)]
     pub async fn list_below(&self, prefix: &[u8]) -> Result<Vec<StoredCertificate>, ReadError> {
-        let all = KeyRange::prefix(prefix.to_vec());
+        let all = KeyRange::prefix(prefix);
         let page = self.client.range_all(all, RangeOptions::default()).await?;
         let mut found: Vec<StoredCertificate> = Vec::new();
         let of_one = |a: &Entry, b: &Entry| name_of(&a.key) == name_of(&b.key);

@@ -404,9 +404,7 @@ async fn replica_revision(client: &Client, prefix: &str) -> u64 {
         count_only: true,
         ..RangeOptions::default()
     };
-    let page = client
-        .range(KeyRange::prefix(prefix.to_owned()), options)
-        .await;
+    let page = client.range(KeyRange::prefix(prefix), options).await;
     page.map_or(u64::MAX, |page| page.revision)
 }
 

@@ -544,6 +544,12 @@ impl<T> Deref for ConfigRead<T> {
     }
 }
 
+impl<T: fmt::Debug> fmt::Debug for ConfigRead<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        T::fmt(self, f)
+    }
+}
+
 impl<T> ConfigRead<T> {
     /// Returns the revision of the borrowed settings; 0 for [`Config::fixed`].
     pub fn revision(read: &Self) -> u64 {

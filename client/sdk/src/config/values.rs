@@ -110,7 +110,7 @@ impl Client {
         let names = serde_json::to_value(config).unwrap_or_default();
         let deadline = Instant::now() + self.timeout();
         while Instant::now() < deadline {
-            let range = KeyRange::prefix(prefix.clone());
+            let range = KeyRange::prefix(&prefix);
             let existing = self.range_all(range, RangeOptions::default()).await;
             let existing = existing.map_err(WriteError::before_writing)?;
             let transaction = replacement(&prefix, &existing, &fields, &names).map_err(invalid)?;
@@ -125,7 +125,7 @@ impl Client {
 
 /// Holds unless a key was created below a prefix after a revision. Conditions on the known keys must cover their changes.
 pub(super) fn no_new_keys(prefix: &str, revision: u64) -> Condition {
-    let range = KeyRange::prefix(prefix.to_owned());
+    let range = KeyRange::prefix(prefix);
     Condition::new(range, Relation::Less, Target::Created(revision + 1))
 }
 

@@ -278,7 +278,7 @@ impl Client {
         };
         let rpc = async |attempt: Attempt, request| attempt.kv().delete(request).await;
         let response = self.send_write(&request, rpc).await;
-        let response = match (response, range.as_single().map(|k| Key::new(k.clone()))) {
+        let response = match (response, range.as_single().map(Key::new)) {
             (Ok(response), _) => response.message,
             (Err(failure), Some(Ok(key))) => {
                 return Err(conflict_or(failure, options.expected, || key));

@@ -187,7 +187,7 @@ pub(super) fn format_range(range: &KeyRange) -> String {
         return "every key".to_owned();
     }
     let start = range.start();
-    if *range == KeyRange::prefix(start.clone()) {
+    if *range == KeyRange::prefix(start) {
         format!("the keys under {}", DisplayKey(start))
     } else {
         format!("the range from {}", DisplayKey(start))
@@ -199,7 +199,7 @@ struct DisplayKey<'a>(&'a [u8]);
 
 impl fmt::Display for DisplayKey<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match Key::new(Bytes::copy_from_slice(self.0)) {
+        match Key::new(self.0) {
             Ok(key) => write!(f, "{key}"),
             Err(_) => f.write_str("an invalid key"),
         }

@@ -274,7 +274,7 @@ fn inputs(write: &Write) -> (Vec<KeyRange>, Vec<KeyRange>) {
                     || put.keep_lease
                     || Record::possible_at(&put.key).is_some()
                 {
-                    relied_on.extend(Key::new(put.key.clone()).map(|key| KeyRange::single(&key)));
+                    relied_on.extend(Key::new(&put.key).map(|key| KeyRange::single(&key)));
                 }
             }
             Step::Delete(range) => {

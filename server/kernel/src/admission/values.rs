@@ -49,7 +49,7 @@ pub(super) fn check_secrets(state: &State, change: &Change) -> Result<(), Status
     let Some(put) = plain.find(|put| is_secret(&put.key)) else {
         return Ok(());
     };
-    let key = Key::new(put.key.clone()).map_err(invalid)?;
+    let key = Key::new(&put.key).map_err(invalid)?;
     Err(Reason::IsSecret.status(format!(
         "{key} is a secret, and a plaintext value would be readable by everyone who may read the key; \
          nothing was written: store it as a secret, or confirm that the secret is to be replaced"

@@ -110,10 +110,7 @@ mod tests {
     };
 
     fn range(start: u16, end: u16) -> KeyRange {
-        KeyRange::between(
-            start.to_be_bytes().to_vec(),
-            Some(end.to_be_bytes().to_vec().into()),
-        )
+        KeyRange::between(start.to_be_bytes(), Some(end.to_be_bytes().to_vec().into()))
     }
 
     #[test]

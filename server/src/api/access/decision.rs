@@ -12,7 +12,7 @@ use tonic::Status;
 pub(super) fn checked_range(capability: Capability, range: KeyRange) -> Result<KeyRange, Status> {
     match (capability, range.as_single()) {
         (Capability::Lock, Some(name)) => {
-            let name = Key::new(name.clone()).map_err(invalid)?;
+            let name = Key::new(name).map_err(invalid)?;
             Ok(lock::contenders(&name))
         }
         _ => Ok(range),

@@ -162,7 +162,7 @@ impl Allowed {
 
 pub(super) fn range_of(folder: &Bytes) -> Result<KeyRange, Status> {
     if folder.ends_with(b"/") {
-        Ok(KeyRange::prefix(folder.clone()))
+        Ok(KeyRange::prefix(folder))
     } else {
         Err(invalid("a folder ends with a /"))
     }

@@ -143,7 +143,7 @@ fn is_visible(visibility: &Visibility, permit: &Permit) -> bool {
     let is_administrator = permit
         .meets(Required::Cluster(Capability::AdminPolicy))
         .is_ok();
-    let may_list = |prefix: &Bytes| permit.list(&KeyRange::prefix(prefix.clone())).is_ok();
+    let may_list = |prefix: &Bytes| permit.list(&KeyRange::prefix(prefix)).is_ok();
     match visibility {
         Visibility::All => !permit.is_empty(),
         Visibility::Prefix(prefix) => is_administrator || may_list(prefix),

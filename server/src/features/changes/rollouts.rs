@@ -35,9 +35,7 @@ use super::{check_stages_secrets, is_recent, is_secret, proposals, text};
 /// The staged values under a prefix that belong to no active rollout. Data from before cluster version 2 can have some.
 fn leftovers(state: &State, prefix: &str) -> Vec<Key> {
     let owned: BTreeSet<String> = staged::keys(state).collect();
-    let keys = state
-        .range(&KeyRange::prefix(prefix.to_owned()))
-        .map(|(key, _)| key);
+    let keys = state.range(&KeyRange::prefix(prefix)).map(|(key, _)| key);
     let staged = keys.filter(|key| Record::possible_at(key.as_bytes()) == Some(Record::Staged));
     staged
         .filter(|key| !owned.contains(&key.to_string()))
@@ -136,7 +134,7 @@ fn check_start(
         }
         let is_manifest = matches!(AppName::of_key(key.as_bytes()), Some((_, Part::Manifest)));
         require(
-            is_manifest || records::kind(state, &Key::new(key.clone())?).is_none(),
+            is_manifest || records::kind(state, &Key::new(key)?).is_none(),
             || format!("{key} is a record of Holdfast"),
         )?;
     }

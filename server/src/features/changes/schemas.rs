@@ -96,10 +96,7 @@ fn check_publisher(
         format!("{}{}", ConfigSchema::PREFIX, schema.prefix),
     );
     let may = |capability, prefix: &str| {
-        rights.allow(
-            capability,
-            Target::Range(&KeyRange::prefix(prefix.to_owned())),
-        )
+        rights.allow(capability, Target::Range(&KeyRange::prefix(prefix)))
     };
     let is_named = prefix.ends_with('/')
         || may(Capability::Write, &folder)
@@ -129,8 +126,7 @@ pub(crate) fn may_read(
     let mut folders = (ConfigSchema::PREFIX.len()..=start.len())
         .rev()
         .map(|end| start.slice(..end));
-    let Some(folder) = folders.find(|folder| range.is_within(&KeyRange::prefix(folder.clone())))
-    else {
+    let Some(folder) = folders.find(|folder| range.is_within(&KeyRange::prefix(folder))) else {
         return false;
     };
     let keys = KeyRange::prefix(folder.slice(ConfigSchema::PREFIX.len()..));

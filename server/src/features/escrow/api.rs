@@ -106,7 +106,7 @@ impl Escrow for EscrowService {
             context.barrier(deadline).await?;
             let state = context.replica.store().view();
             let permit = caller.permit(&state);
-            permit.read(&KeyRange::prefix(folder.clone()))?;
+            permit.read(&KeyRange::prefix(&folder))?;
             permit.create(folder.as_bytes())?;
             let machine = Machines::new(context, &state).get(name);
             let mut checked = machine.check_in(&request).map_err(invalid)?;

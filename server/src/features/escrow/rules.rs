@@ -96,7 +96,7 @@ fn check_not_revived(
 /// One machine must not fill the store.
 fn check_quota(review: &mut Review<'_>, machine: &str) -> Result<(), Failure> {
     let folder = escrow::folder_of(machine);
-    let range = KeyRange::prefix(folder.clone());
+    let range = KeyRange::prefix(&folder);
     let sizes = review
         .after
         .range(&range)

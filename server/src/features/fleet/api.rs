@@ -97,7 +97,7 @@ impl Fleet for FleetService {
     ) -> Result<Response<v1::FleetListResponse>, Status> {
         let (request, caller, deadline) = unpack(request);
         self.context.freshen(request.consistency, deadline).await?;
-        let range = KeyRange::prefix(request.prefix.clone());
+        let range = KeyRange::prefix(&request.prefix);
         let check = |_: &State, permit: &Permit| permit.list(&range);
         self.context.permit(&caller, deadline, check).await?;
         let state = self.context.replica.store().view();
@@ -118,7 +118,7 @@ impl Fleet for FleetService {
         let (request, caller, deadline) = unpack(request);
         self.context.barrier(deadline).await?;
         if request.identity != **caller.author() {
-            let range = KeyRange::prefix(request.prefix.clone());
+            let range = KeyRange::prefix(&request.prefix);
             let check = |_: &State, permit: &Permit| permit.delete(&range);
             self.context.permit(&caller, deadline, check).await?;
         }
@@ -227,7 +227,7 @@ fn list(
     let prefixes: BTreeSet<&Bytes> = reports.map(|(key, _)| &key.prefix).collect();
     let prefixes = prefixes.into_iter().map(|prefix| v1::FleetPrefix {
         prefix: prefix.clone(),
-        newest: state.last_change(&KeyRange::prefix(prefix.clone())),
+        newest: state.last_change(&KeyRange::prefix(prefix)),
     });
     v1::FleetListResponse {
         header: None,

@@ -148,7 +148,7 @@ pub(crate) fn waiting(state: &State) -> Option<Finding> {
 
 /// The newest revision under a prefix that every client has had time to apply and report.
 fn due_revision(state: &State, prefix: &Bytes, now: Timestamp) -> u64 {
-    let range = KeyRange::prefix(prefix.clone());
+    let range = KeyRange::prefix(prefix);
     let due = state
         .range(&range)
         .filter(|(_, entry)| now.millis_since(state.corrected_time(entry.meta.at)) > MAX_DELAY_MS);
@@ -300,7 +300,7 @@ fn as_argument(prefix: &Bytes) -> Option<String> {
 
 /// The certificate whose keys begin with a prefix. The service CA never goes back.
 fn certificate_of(prefix: &Bytes) -> Option<CertificateName> {
-    let (name, _) = CertificateName::of_key(&Key::new(prefix.clone()).ok()?)?;
+    let (name, _) = CertificateName::of_key(&Key::new(prefix).ok()?)?;
     (name != certificate::service_ca()).then_some(name)
 }
 

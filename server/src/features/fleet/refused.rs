@@ -46,7 +46,7 @@ impl<'a> Refused<'a> {
             let may_read = rights.has_any(Capabilities::of(&[Capability::Read]));
             return (!may_read).then(|| "may not read any key".to_owned());
         }
-        let range = KeyRange::prefix(key.prefix.clone());
+        let range = KeyRange::prefix(&key.prefix);
         let may = |capability| rights.allow(capability, Target::Range(&range));
         let may_read = may(Capability::Read) && may(Capability::List);
         (!may_read).then(|| "may not read this prefix any more".to_owned())

@@ -89,9 +89,7 @@ impl Changes {
     /// `None` if the history does not have the revision.
     fn since(state: &State, prefix: &Bytes, revision: u64) -> Option<Self> {
         let (from, to) = (Revision::new(revision)?, Revision::new(state.revision())?);
-        let differences = state
-            .diff(&KeyRange::prefix(prefix.clone()), from, to)
-            .ok()?;
+        let differences = state.diff(&KeyRange::prefix(prefix), from, to).ok()?;
         let differences: Vec<_> = differences.into_iter().filter_map(of_stored_key).collect();
         let versions = differences
             .iter()

@@ -59,7 +59,7 @@ async fn can_returns_the_decision_and_its_rule() {
     allow(&nodes, "bob", &rules).await;
     let node = &nodes.all[0];
     let (admin, bob) = (node.client().access(), credentials.client(node).access());
-    let under = |prefix: &str| Some(KeyRange::prefix(prefix.as_bytes().to_vec()));
+    let under = |prefix: &str| Some(KeyRange::prefix(prefix.as_bytes()));
     let key = |key: &str| Some(KeyRange::single(&key.try_into().unwrap()));
     for access in [&admin, &bob] {
         let can = |what, range| access.can("client/bob", what, range);

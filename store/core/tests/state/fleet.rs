@@ -330,7 +330,7 @@ fn unhex(text: &str) -> Vec<u8> {
 fn last_change_includes_deletions() {
     let mut store = Store::new();
     let last = |store: &Store, prefix: &str| {
-        let range = KeyRange::prefix(prefix.as_bytes().to_vec());
+        let range = KeyRange::prefix(prefix.as_bytes());
         store.state.last_change(&range)
     };
     assert_eq!(last(&store, ""), 0);

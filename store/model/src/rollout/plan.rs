@@ -112,7 +112,7 @@ impl Rollout {
         };
         let mut change = next.change(read_at)?;
         for (name, before) in &self.keys {
-            let (key, staged) = (Key::new(name.clone())?, Key::new(staged_key(name))?);
+            let (key, staged) = (Key::new(name)?, Key::new(staged_key(name))?);
             change = change.when(Condition::unchanged(&key, *before));
             if let Some(value) = new_value(&staged) {
                 // A secret may be destroyed at any time.

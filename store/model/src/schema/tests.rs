@@ -13,7 +13,7 @@ fn checker(schema: serde_json::Value) -> SchemaChecker {
 fn check(checker: &SchemaChecker, place: &Selector, entries: &[(&str, Value)]) -> Vec<String> {
     let entries: BTreeMap<Key, Value> = entries
         .iter()
-        .map(|(key, value)| (Key::new((*key).to_owned()).unwrap(), value.clone()))
+        .map(|(key, value)| (Key::new(*key).unwrap(), value.clone()))
         .collect();
     let problems = checker.check(place, &entries);
     problems.iter().map(ToString::to_string).collect()

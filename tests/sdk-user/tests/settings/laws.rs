@@ -209,7 +209,7 @@ fn assert_no_file_has_a_secret(folder: &Path) {
 }
 
 async fn entries(cluster: &Cluster, prefix: &str) -> Vec<Entry> {
-    let range = holdfast_client::KeyRange::prefix(prefix.to_owned());
+    let range = holdfast_client::KeyRange::prefix(prefix);
     let page = cluster.client.range_all(range, RangeOptions::default());
     page.await.unwrap().entries
 }

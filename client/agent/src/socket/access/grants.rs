@@ -117,7 +117,7 @@ mod tests {
     }
 
     fn under(prefix: &str) -> KeyRange {
-        KeyRange::prefix(prefix.to_owned())
+        KeyRange::prefix(prefix)
     }
 
     #[test]

@@ -119,9 +119,7 @@ pub(crate) fn range(
             "{capability} does not apply to keys; leave out the key"
         ))),
         (None, false) => Ok(Some(KeyRange::all())),
-        (Some(prefix), false) if prefix.ends_with('/') => {
-            Ok(Some(KeyRange::prefix(prefix.to_owned())))
-        }
+        (Some(prefix), false) if prefix.ends_with('/') => Ok(Some(KeyRange::prefix(prefix))),
         (Some(key), false) => {
             let key = Key::try_from(key);
             let key = key.map_err(|error| CommandError::usage(error.to_string()))?;

@@ -190,7 +190,7 @@ impl Export {
             revision: self.revision,
             ..RangeOptions::default()
         };
-        let mut pages = client.pages(KeyRange::prefix(prefix.to_owned()), options);
+        let mut pages = client.pages(KeyRange::prefix(prefix), options);
         let (mut fields, mut revision) = (Fields::default(), 0);
         while let Some(page) = pages.next().await? {
             revision = page.revision;

@@ -94,9 +94,7 @@ impl SavedState {
                 revision: Revision::new(revision),
                 ..RangeOptions::default()
             };
-            let page = client
-                .range_all(KeyRange::prefix(prefix.clone()), options)
-                .await?;
+            let page = client.range_all(KeyRange::prefix(prefix), options).await?;
             entries.extend(page.entries.into_iter().map(Arc::new));
         }
         let view = MirrorView::of(entries, revision..=revision);
@@ -155,7 +153,7 @@ impl SavedState {
 
     /// The keys with a prefix.
     pub fn view(&self, prefix: &str) -> Arc<MirrorView> {
-        let (range, revision) = (KeyRange::prefix(prefix.to_owned()), self.revision());
+        let (range, revision) = (KeyRange::prefix(prefix), self.revision());
         Arc::new(MirrorView::of(
             self.view.range(&range).cloned(),
             revision..=revision,

@@ -116,7 +116,7 @@ fn has_unseen_change(state: &State, range: &KeyRange, seen: &WatchSeen) -> bool 
 }
 
 fn compare_newest_version(state: &State, seen: &WatchSeen) -> History {
-    if let Ok(key) = holdfast_proto::Key::new(seen.key.clone()) {
+    if let Ok(key) = holdfast_proto::Key::new(&seen.key) {
         // Versions are pruned oldest first, so an older one proves that the client's was not.
         let mut versions = state.history(&seen.key).into_iter();
         if let Some(meta) = versions.find(|meta| meta.revision.get() <= seen.modified) {

@@ -49,7 +49,7 @@ async fn check_and_apply(
     act: Entry,
     deadline: Instant,
 ) -> Result<u64, Status> {
-    let key = Key::new(request.key.clone()).map_err(invalid)?;
+    let key = Key::new(&request.key).map_err(invalid)?;
     let read_at = Revision::new(request.revision)
         .ok_or_else(|| invalid("the revision of the proposal is missing"))?;
     if request.rollout.is_some() {
@@ -197,7 +197,7 @@ fn start_rollout(
             ))
         };
         Ok(NewValue {
-            key: Key::new(proposed.key.clone())?,
+            key: Key::new(&proposed.key)?,
             value: proposed.value.clone().ok_or_else(deleted)?,
             replaces: proposed.replaces,
         })

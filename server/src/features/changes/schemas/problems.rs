@@ -78,7 +78,7 @@ impl Published {
                 .map(|name| schema.prefix.len() + name.len())
                 .sum();
             if key_bytes > MAX_GUARDED_KEY_BYTES {
-                review.rely_on(KeyRange::prefix(schema.prefix.clone()))
+                review.rely_on(KeyRange::prefix(&schema.prefix))
             } else {
                 names
                     .iter()
@@ -146,7 +146,7 @@ fn rely_on_group(review: &mut Review<'_>, checker: &SchemaChecker, name: &str) {
     let prefix = &checker.schema().prefix;
     let group = checker.group(name.split('@').next().unwrap_or(name));
     if group.is_empty() {
-        return review.rely_on(KeyRange::prefix(prefix.clone()));
+        return review.rely_on(KeyRange::prefix(prefix));
     }
     review.rely_on(KeyRange::prefix(format!("{prefix}{group}/")));
     // A value of a group, in any layer, clashes with the keys below it.

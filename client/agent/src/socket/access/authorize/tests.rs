@@ -35,7 +35,7 @@ fn check(name: &str, message: &impl Message) -> Result<(), Denial> {
 }
 
 fn prefix(prefix: &str) -> Option<v1::KeyRange> {
-    Some(KeyRange::prefix(prefix.to_owned()).into())
+    Some(KeyRange::prefix(prefix).into())
 }
 
 fn transaction(key: &str, nested: bool) -> v1::TransactRequest {

@@ -261,7 +261,7 @@ mod tests {
     #[test]
     fn report_lists_secrets_and_remaining_steps() {
         let secret = |key: &str, changed_since| {
-            let key = holdfast_client::Key::new(key.to_owned()).unwrap();
+            let key = holdfast_client::Key::new(key).unwrap();
             ReadableSecret::new(key, vec![8, 5], changed_since)
         };
         let mut report = Removal {

@@ -198,7 +198,7 @@ async fn losses(client: &Client, prefix: &str) -> Result<Vec<Loss>, CommandError
     };
     let mut losses = Vec::new();
     for prefix in prefixes {
-        let range = match Key::new(prefix.to_string()) {
+        let range = match Key::new(prefix) {
             Ok(key) if KeyId::of_record(&key).is_some() => KeyRange::single(&key),
             _ => KeyRange::prefix(format!("{}/", prefix.trim_end_matches('/'))),
         };

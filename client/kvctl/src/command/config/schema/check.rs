@@ -46,7 +46,7 @@ impl Check {
             )
             .await?;
         let prefix = import_prefix(&self.prefix);
-        let range = KeyRange::prefix(prefix.clone());
+        let range = KeyRange::prefix(&prefix);
         let present = client.range_all(range, RangeOptions::default()).await?;
         let leases = present.entries.iter().map(|it| (it.key.clone(), it.lease));
         let leases: BTreeMap<_, _> = leases.collect();

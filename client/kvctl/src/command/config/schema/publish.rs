@@ -88,7 +88,7 @@ async fn violations(client: &Client, checker: &SchemaChecker) -> BTreeSet<String
     let prefix = &checker.schema().prefix;
     let own = client.without_records();
     let page = own
-        .range_all(KeyRange::prefix(prefix.clone()), RangeOptions::default())
+        .range_all(KeyRange::prefix(prefix), RangeOptions::default())
         .await;
     let entries = page.map(|page| page.entries).unwrap_or_default();
     let values = || {

@@ -54,7 +54,7 @@ impl Earlier {
             keys_only: true,
             ..RangeOptions::default()
         };
-        let mut pages = client.pages(KeyRange::prefix(prefix.to_owned()), options);
+        let mut pages = client.pages(KeyRange::prefix(prefix), options);
         let mut earlier = Self::default();
         while let Some(page) = pages.next().await? {
             for entry in page

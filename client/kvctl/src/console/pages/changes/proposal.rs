@@ -45,8 +45,8 @@ pub(in crate::console::pages) async fn show(console: &Console, request: &Request
     let (mut may_read, mut may_approve) = (true, is_open);
     let mut differences = Vec::new();
     for proposed in &change.keys {
-        let key = Key::new(proposed.key.clone())
-            .map_err(|error| CommandError::failed(error.to_string()))?;
+        let key =
+            Key::new(&proposed.key).map_err(|error| CommandError::failed(error.to_string()))?;
         may_approve = may_approve && is_approver(console, &key, proposed.value.is_none()).await?;
         if !console.may(Capability::Read, &key).await? {
             may_read = false;

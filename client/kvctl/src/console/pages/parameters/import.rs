@@ -147,7 +147,7 @@ fn read(request: &Request, prefix: &str) -> Result<(SettingsFile, FileContent), 
 
 /// A dry run reads every key with the prefix.
 async fn check_size(client: &Client, prefix: &str) -> Result<(), CommandError> {
-    match count_in(client, KeyRange::prefix(prefix.to_owned())).await? {
+    match count_in(client, KeyRange::prefix(prefix)).await? {
         0..=MAX_EXISTING_KEYS => Ok(()),
         keys => Err(CommandError::usage(format!(
             "{prefix} has {keys} keys, and the console compares at most {MAX_EXISTING_KEYS}; use `kvctl import`"

@@ -28,7 +28,7 @@ pub(in crate::console::pages) async fn show(console: &Console, request: &Request
     let values = ranges
         .iter()
         .all(|range| readable.iter().any(|one| range.is_within(one)));
-    let may_import = readable == [KeyRange::prefix(prefix.to_vec())];
+    let may_import = readable == [KeyRange::prefix(prefix)];
     let listing = if !ranges.is_empty() {
         let search = request.text("search").to_lowercase();
         let batch = if search.is_empty() {

@@ -133,7 +133,7 @@ async fn read(client: &Client, prefix: &str, at: Option<Revision>) -> Result<Key
         revision: at,
         ..RangeOptions::default()
     };
-    let range = KeyRange::prefix(prefix.to_owned());
+    let range = KeyRange::prefix(prefix);
     let page = client.range_all(range, options).await?;
     let entries = page.entries.into_iter().map(Arc::new);
     Ok(Keys::of(page.revision, entries))
