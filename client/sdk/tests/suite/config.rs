@@ -170,12 +170,12 @@ async fn an_invalid_state_is_rejected_and_reported() {
         ),
         (
             "billing/timeout",
-            Value::Integer(-7171),
+            Value::Integer(-7_171_717_171),
             &["timeout:", "expected u64"],
         ),
         (
             "billing/retries",
-            Value::Integer(7171),
+            Value::Integer(7_171_717_171),
             &["retries:", "expected u8"],
         ),
         (
@@ -226,7 +226,8 @@ async fn an_invalid_state_is_rejected_and_reported() {
         for word in words {
             assert!(said.contains(word), "{said}");
         }
-        for value in ["hunter2", "7171"] {
+        // The number has more digits than an age, which is also in the text.
+        for value in ["hunter2", "7171717171"] {
             assert!(!said.contains(value), "{said}");
         }
         let revision = match good {
