@@ -8,6 +8,7 @@ mod model;
 mod proposals;
 mod races;
 mod records;
+mod removals;
 mod rollouts;
 mod secrets;
 mod upgrade;

@@ -34,6 +34,7 @@ mod key_retention;
 mod live;
 mod load_error;
 mod loader;
+mod removal;
 #[cfg(feature = "hsm")]
 mod security_module;
 mod tls_certificate;

@@ -1,12 +1,13 @@
 //! Returns to earlier versions of a certificate, revokes them, and destroys private keys.
 
 use holdfast_model::certificate::{CertificatePurpose, CertificateSettings, is_private_key};
-use holdfast_proto::{Key, KeyRange, Revision, v1};
+use holdfast_proto::{KeyRange, Revision, v1};
 
-use super::{CertificateName, CertificatePart as Part, CertificateWritten, CertificatesClient};
-use crate::{
-    DeleteOptions, DestroyOptions, RangeOptions, Reason, WriteError, transport::attempt::Attempt,
+use super::{
+    CertificateName, CertificatePart as Part, CertificateWritten, CertificatesClient,
+    removal::Removal,
 };
+use crate::{RangeOptions, Reason, WriteError, transport::attempt::Attempt};
 
 /// Selects a version of a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -92,9 +93,8 @@ impl CertificatesClient {
     ///
     /// * [`WriteError::Denied`] without the rule `read,delete:certificates/NAME/`.
     /// * [`WriteError::Unauthorized`] or [`WriteError::Unreachable`] if the cluster cannot be written.
-    /// * [`WriteError::Unknown`] if no response arrives in time. The request may have been discarded.
-    ///
-    /// The call makes several writes, so a part of them may have been applied after any error.
+    /// * [`WriteError::Unknown`] if no response arrives in time, or if the call fails after it has removed a part of the request.
+    ///   Repeat the call to finish.
     ///
     /// # Examples
     ///
@@ -110,7 +110,8 @@ impl CertificatesClient {
         let Some(found) = found.filter(|found| found.signing_request.is_some()) else {
             return Ok(false);
         };
-        self.destroy_key(name.key(Part::RequestKey), note).await?;
+        let mut removal = Removal::new(&self.client, note);
+        removal.destroy_key(name.key(Part::RequestKey)).await?;
         let ranges = match found.pem {
             Some(_) => vec![
                 KeyRange::single(&name.key(Part::Problem)),
@@ -120,7 +121,7 @@ impl CertificatesClient {
             None => vec![name.range()],
         };
         for range in ranges {
-            self.delete(range, note).await?;
+            removal.delete(range).await?;
         }
         let is_manual = |settings: CertificateSettings| {
             settings.issuer.is_none() && settings.purpose != CertificatePurpose::Ca
@@ -145,9 +146,8 @@ impl CertificatesClient {
     ///   ([`Reason::NotPossible`]), or if no older version has this whole fingerprint ([`Reason::KeyMissing`]).
     /// * [`WriteError::Denied`] without the rule `read,delete:certificates/NAME/`.
     /// * [`WriteError::Unauthorized`] or [`WriteError::Unreachable`] if the cluster cannot be written.
-    /// * [`WriteError::Unknown`] if no response arrives in time. The key may have been destroyed.
-    ///
-    /// The call makes several writes, so a part of them may have been applied after any error.
+    /// * [`WriteError::Unknown`] if no response arrives in time, or if the call fails after it has destroyed the key. Repeat the
+    ///   call to finish.
     ///
     /// # Examples
     ///
@@ -166,11 +166,13 @@ impl CertificatesClient {
         fingerprint: &str,
         note: &str,
     ) -> Result<u64, WriteError> {
-        let destroyed = self
-            .destroy_key(name.previous(fingerprint, Part::Key), note)
+        let mut removal = Removal::new(&self.client, note);
+        removal
+            .destroy_key(name.previous(fingerprint, Part::Key))
             .await?;
+        let destroyed = removal.removed();
         let certificate = KeyRange::single(&name.previous(fingerprint, Part::Certificate));
-        let deleted = self.delete(certificate, note).await?;
+        removal.delete(certificate).await?;
         // A rollback may have copied the key meanwhile.
         let after = self.get(name).await.map_err(|error| WriteError::Unknown {
             waited: self.client.timeout(),
@@ -187,7 +189,7 @@ impl CertificatesClient {
                 ),
             });
         }
-        match destroyed + deleted {
+        match removal.removed() {
             0 => Err(WriteError::Refused {
                 reason: Reason::KeyMissing,
                 message: format!(
@@ -203,12 +205,11 @@ impl CertificatesClient {
     ///
     /// # Errors
     ///
-    /// * [`WriteError::Refused`] if the cluster rejects one of the writes.
+    /// * [`WriteError::Refused`] if the cluster rejects the removal.
     /// * [`WriteError::Denied`] without the rule `read,delete:certificates/NAME/`.
     /// * [`WriteError::Unauthorized`] or [`WriteError::Unreachable`] if the cluster cannot be written.
-    /// * [`WriteError::Unknown`] if no response arrives in time. Keys may have been destroyed.
-    ///
-    /// The call makes several writes, so a part of them may have been applied after any error. Repeat the call to finish.
+    /// * [`WriteError::Unknown`] if no response arrives in time, or if the call fails after it has removed a part of the
+    ///   certificate. Repeat the call to finish.
     ///
     /// # Examples
     ///
@@ -224,47 +225,20 @@ impl CertificatesClient {
         };
         let page = self.client.range_all(name.range(), keys).await;
         let page = page.map_err(WriteError::before_writing)?;
-        let mut count = 0;
+        let mut removal = Removal::new(&self.client, note);
         for entry in page
             .entries
             .into_iter()
             .filter(|entry| is_private_key(&entry.key))
         {
-            count += self.destroy_key(entry.key, note).await?;
+            removal.destroy_key(entry.key).await?;
         }
-        count += self.delete(name.range(), note).await?;
+        removal.delete(name.range()).await?;
         // The certificate may have been deleted before. With this, the node destroys all that the history has of it.
         for key in [name.key(Part::Key), name.key(Part::RequestKey)] {
-            count += self.destroy_key(key, note).await?;
+            removal.destroy_key(key).await?;
         }
-        Ok(count)
-    }
-
-    /// Returns the number of versions; 0 if none was left.
-    async fn destroy_key(&self, key: Key, note: &str) -> Result<u64, WriteError> {
-        let options = DestroyOptions {
-            note: note.to_owned(),
-            ..DestroyOptions::default()
-        };
-        let secrets = self.client.secrets();
-        match secrets
-            .destroy_with(key, options, v1::Intent::Deliberate)
-            .await
-        {
-            Err(WriteError::Refused {
-                reason: Reason::KeyMissing,
-                ..
-            }) => Ok(0),
-            destroyed => destroyed,
-        }
-    }
-
-    async fn delete(&self, range: KeyRange, note: &str) -> Result<u64, WriteError> {
-        let options = DeleteOptions {
-            note: note.to_owned(),
-            ..DeleteOptions::default()
-        };
-        Ok(self.client.delete_range(range, options).await?.deleted)
+        Ok(removal.removed())
     }
 }
 
