@@ -8,7 +8,7 @@ use serde_json::{Value as Json, json};
 
 use crate::{
     Cluster, TIMEOUT, edit,
-    family::{Enums, FlatEnums, FlatMap, FlatPlain, Plain, Settings, Wide, any},
+    family::{Enums, FlatEnums, FlatMap, FlatParts, FlatPlain, Plain, Settings, Wide, any},
     passwords::{FlatLogins, Logins, MARK},
 };
 
@@ -34,7 +34,7 @@ async fn what_put_config_has_saved_reads_back_equal() {
         }
     }
     let cluster = Cluster::start().await;
-    for_types!(cluster, law: Plain, FlatPlain, Enums, FlatEnums, FlatMap, Wide);
+    for_types!(cluster, law: Plain, FlatPlain, FlatParts, Enums, FlatEnums, FlatMap, Wide);
 }
 
 #[tokio::test]
@@ -115,6 +115,8 @@ async fn over_defaults_a_save_arrives_or_writes_nothing() {
         }
     }
     let cluster = Cluster::start().await;
+    // A secret refuses `null` with as many complaints as an enum beside it raises.
+    law::<FlatLogins>(&cluster, "tie/", &mut StdRng::seed_from_u64(3_989_543_089)).await;
     for_types!(cluster, law: Plain, FlatPlain, Enums, FlatEnums, Logins, FlatLogins);
 }
 

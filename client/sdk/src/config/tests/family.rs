@@ -124,6 +124,13 @@ structs! {
         #[serde(flatten)]
         all: Enums,
     }
+    /// Serde reads one part after the other, whatever the order of the keys.
+    FlatParts {
+        #[serde(flatten)]
+        pool: Pool,
+        #[serde(flatten)]
+        server: Server,
+    }
     FlatMap {
         id: u16,
         #[serde(flatten)]

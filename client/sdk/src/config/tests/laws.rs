@@ -9,7 +9,7 @@ use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IteratorRandom as _
 use serde_json::{Value as Json, json};
 use tempfile::NamedTempFile;
 
-use super::family::{Enums, FlatEnums, FlatMap, FlatPlain, Plain, Settings, Wide, any};
+use super::family::{Enums, FlatEnums, FlatMap, FlatParts, FlatPlain, Plain, Settings, Wide, any};
 use crate::{
     Config, ConfigError, ConfigProvider, ConfigSchema, Entry, Key, Layer, MirrorView, Place,
     SchemaChecker, Value,
@@ -212,19 +212,36 @@ fn the_highest_layer_chooses_the_variant_and_keeps_common_fields() {
 
 #[test]
 fn an_invalid_value_is_refused_by_name_and_never_replaced_by_a_default() {
+    fn group_of(field: &str) -> &str {
+        field.split(['/', '@']).next().unwrap()
+    }
+    /// Moves each other group into any layer.
+    fn raise_others(keys: Keys, own: &str, random: &mut StdRng) -> Keys {
+        let mut layers = BTreeMap::from([(own.to_owned(), "")]);
+        let mut raised = Keys::new();
+        for (name, value) in keys {
+            let name = name.to_string();
+            let layer = layers.entry(group_of(&name).to_owned());
+            let layer = *layer.or_insert_with(|| LAYERS[random.random_range(0..3)]);
+            let layer = if name.contains('@') { "" } else { layer };
+            raised.insert(key(&format!("{name}{layer}")), value);
+        }
+        raised
+    }
     fn law<T: Settings>(random: &mut StdRng) {
         let defaults = json!(any::<T>(random));
         let mut keys = fields("", &any::<T>(random)).unwrap();
         let (field, value) = keys.iter_mut().choose(random).unwrap();
         *value = Value::Json(r#"[[["hunter2"]]]"#.to_owned());
         let field = field.to_string();
+        let group = group_of(&field);
+        let keys = raise_others(keys, group, random);
         let error = open::<T>(&keys, &defaults).expect_err(&field).to_string();
-        let group = field.split(['/', '@']).next().unwrap();
         assert!(error.starts_with(group), "{field}: {error}");
         assert!(!error.contains("hunter2"), "{error}");
         assert!(!problems::<T>(&keys, &defaults).is_empty(), "{field}");
     }
-    for_types!(law: Plain, FlatPlain, Enums, FlatEnums);
+    for_types!(law: Plain, FlatPlain, FlatParts, Enums, FlatEnums);
 }
 
 /// `PROPTEST_CASES` and `PROPTEST_RNG_SEED` apply. A seed cannot be shrunk.

@@ -88,7 +88,9 @@ impl<'a> Trials<'a> {
         };
         let with = self.run();
         let without = self.run_hiding(&path);
-        with.fatal() != without.fatal() || with.complaints.len() != without.complaints.len()
+        with.result != without.result
+            || with.fatal() != without.fatal()
+            || with.complaints.len() != without.complaints.len()
     }
 
     /// Whether the type reads the node at a path even while another one is hidden.

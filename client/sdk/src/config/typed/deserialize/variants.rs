@@ -33,8 +33,8 @@ pub(super) fn choose(trials: &mut Trials<'_>) {
         if !lost.is_empty() {
             choose_flattened(trials, &group, &lost);
             choose_untagged(trials, &group, lost.clone());
-            for field in lost {
-                make_way(trials, id, field);
+            for field in &lost {
+                make_way(trials, id, *field, &lost);
             }
         }
     }
@@ -112,7 +112,7 @@ fn choose_untagged(trials: &mut Trials<'_>, group: &Path, mut lost: Vec<Id>) {
 
 /// Removes a lower field whose variant is in the way of a lost one, where [`members`] sees no variants: in a second enum, an
 /// enum within another one, or a map.
-fn make_way(trials: &mut Trials<'_>, group: Id, lost: Id) {
+fn make_way(trials: &mut Trials<'_>, group: Id, lost: Id, all_lost: &[Id]) {
     let Some((path, own)) = trials.find(group).zip(trials.find(lost)) else {
         return;
     };
@@ -128,6 +128,9 @@ fn make_way(trials: &mut Trials<'_>, group: Id, lost: Id) {
             obstacles.push(id);
         }
     }
+    if obstacles.is_empty() || fails_alike_without(trials, &path, all_lost) {
+        return;
+    }
     let is_obstacle = |field: &mut Node| obstacles.contains(&field.state.id);
     let removed = Vec::from_iter(trials.parts(&path).extract_if(.., is_obstacle));
     // Those that both variants have come back.
@@ -142,6 +145,21 @@ fn make_way(trials: &mut Trials<'_>, group: Id, lost: Id) {
             trials.parts(&path).retain(|field| field.state.id != id);
         }
     }
+}
+
+/// Whether the type refuses the settings in the same way without the lost fields. Then a lower field is invalid, and not
+/// of another variant.
+fn fails_alike_without(trials: &mut Trials<'_>, group: &Path, lost: &[Id]) -> bool {
+    let mut result_without = |left_out: &[Id]| {
+        trials.tentatively(&[], |trials| {
+            let fields = trials.parts(group);
+            fields.retain(|field| !left_out.contains(&field.state.id));
+            walk::run(trials);
+            trials.run().result
+        })
+    };
+    let result = result_without(&[]);
+    result.is_err() && result == result_without(lost)
 }
 
 /// Whether the type accepts the settings and uses the lost field if another one is left out.
