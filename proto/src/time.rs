@@ -1,6 +1,6 @@
 //! Cluster time, which leaders stamp into commands.
 
-use std::fmt;
+use std::{fmt, time::SystemTime};
 
 use serde::{Serialize, Serializer};
 
@@ -25,6 +25,15 @@ impl Timestamp {
     /// Returns the milliseconds since `earlier`, or 0 if `earlier` is later.
     pub fn millis_since(self, earlier: Self) -> u64 {
         self.0.saturating_sub(earlier.0)
+    }
+}
+
+/// Converts a time such as the end of a certificate, so that it can be displayed. A time before 1970 becomes 0.
+impl From<SystemTime> for Timestamp {
+    fn from(time: SystemTime) -> Self {
+        let since = time.duration_since(SystemTime::UNIX_EPOCH);
+        let millis = since.unwrap_or_default().as_millis();
+        Self(u64::try_from(millis).unwrap_or(u64::MAX))
     }
 }
 

@@ -30,7 +30,7 @@ pub(crate) async fn renew_if_due(output: &Output, context: &Context, client: &Cl
     match renewed {
         Ok(()) if end > before && is_rewritten() => output.info(format_args!(
             "this context's certificate was renewed; it is valid until {} UTC",
-            time::short(time::from_system_time(end))
+            time::short(end.into())
         )),
         // Other programs that use these files do not know the state folder of kvctl.
         Ok(()) if Some(end) > in_use => {

@@ -200,6 +200,8 @@ async fn an_admin_page_stores_a_typed_password_and_shows_findings() {
     assert_eq!(json!(finding), expected);
     let whole_second = Timestamp::from_millis(1_700_000_000_000);
     assert_eq!(whole_second.to_string(), "2023-11-14T22:13:20.000Z");
+    let of_a_clock = std::time::UNIX_EPOCH + Duration::from_secs(1_700_000_000);
+    assert_eq!(Timestamp::from(of_a_clock), whole_second);
 }
 
 /// This crate does not depend on rustls.

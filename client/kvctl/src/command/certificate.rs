@@ -10,7 +10,10 @@ pub(crate) mod status;
 mod versions;
 
 use clap::Subcommand;
-use holdfast_client::certificates::{CertificateChain, CertificateName, CertificateWritten};
+use holdfast_client::{
+    Timestamp,
+    certificates::{CertificateChain, CertificateName, CertificateWritten},
+};
 use holdfast_model::certificate::SERVICE_CA;
 use serde_json::json;
 
@@ -87,7 +90,7 @@ fn written(
         .as_ref()
         .map(|pem| CertificateChain::first_in(pem.as_bytes()));
     let chain = chain.transpose().map_err(failed)?;
-    let expires = chain.map(|chain| time::from_system_time(chain.info().not_after));
+    let expires = chain.map(|chain| Timestamp::from(chain.info().not_after));
     for warning in &written.warnings {
         session.output.warn(warning);
     }

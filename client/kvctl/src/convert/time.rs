@@ -4,19 +4,12 @@ use std::time::SystemTime;
 
 use holdfast_client::Timestamp;
 
-/// A time of this machine's clock; times before 1970 become 0.
-pub(crate) fn from_system_time(at: SystemTime) -> Timestamp {
-    let since = at.duration_since(SystemTime::UNIX_EPOCH);
-    let since = since.map_or(0, |since| since.as_millis());
-    Timestamp::from_millis(u64::try_from(since).unwrap_or(u64::MAX))
-}
-
 /// Reads RFC 3339, a date and time in UTC, a date, or a duration before now. A date `is_end` includes its whole day.
 pub(crate) fn parse(text: &str, is_end: bool) -> Result<Timestamp, String> {
     let text = text.trim();
     if let Some(ago) = holdfast_model::duration::parse(text) {
         let at = SystemTime::now().checked_sub(ago);
-        return Ok(from_system_time(at.unwrap_or(SystemTime::UNIX_EPOCH)));
+        return Ok(Timestamp::from(at.unwrap_or(SystemTime::UNIX_EPOCH)));
     }
     let in_utc = |_| jiff::tz::Offset::UTC.to_timestamp(text.parse()?);
     let at = text.parse::<jiff::Timestamp>().or_else(in_utc).map_err(|_| {

@@ -313,10 +313,12 @@ impl CertificatesClient {
     /// # Examples
     ///
     /// ```no_run
+    /// use holdfast_client::Timestamp;
+    ///
     /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
     /// let stored = client.certificates().get(&"web".parse()?).await?;
     /// if let Some(chain) = stored.and_then(|stored| stored.chain) {
-    ///     println!("valid until {:?}", chain?.info().not_after);
+    ///     println!("valid until {}", Timestamp::from(chain?.info().not_after));
     /// }
     /// # Ok(()) }
     /// ```

@@ -148,9 +148,11 @@ impl TlsCertificate {
     /// # Examples
     ///
     /// ```no_run
+    /// use holdfast_client::Timestamp;
+    ///
     /// # fn example(certificate: holdfast_client::certificates::TlsCertificate) {
     /// let status = certificate.status();
-    /// println!("valid until {:?}", status.certificate.not_after);
+    /// println!("valid until {}", Timestamp::from(status.certificate.not_after));
     /// if let Some(problem) = status.problem {
     ///     eprintln!("{problem}");
     /// }

@@ -62,7 +62,7 @@ fn expiry(output: &Output, one: &StoredCertificate, now: SystemTime) -> String {
         Some(Err(_)) => return "damaged".to_owned(),
         None => return "requested".to_owned(),
     };
-    let text = time::short(time::from_system_time(end));
+    let text = time::short(end.into());
     let style = match end.duration_since(now) {
         _ if !output.is_terminal() => return text,
         Err(_) => BAD,

@@ -1,7 +1,8 @@
 //! `certificate show`: one certificate in detail.
 
-use holdfast_client::certificates::{
-    CertificateChain, CertificateName, CertificatePurpose, StoredCertificate,
+use holdfast_client::{
+    Timestamp,
+    certificates::{CertificateChain, CertificateName, CertificatePurpose, StoredCertificate},
 };
 use serde_json::{Value as Json, json};
 
@@ -46,7 +47,7 @@ impl Show {
         match &found.chain {
             Some(Ok(chain)) => {
                 let info = chain.info();
-                let at = |time| time::short(time::from_system_time(time));
+                let at = |time| time::short(Timestamp::from(time));
                 line("subject", &info.subject)?;
                 line("names", &info.names.join(", "))?;
                 line("issuer", &info.issuer)?;
@@ -72,7 +73,7 @@ impl Show {
         )?;
         let version = |chain: &CertificateChain| {
             let info = chain.info();
-            let until = time::short(time::from_system_time(info.not_after));
+            let until = time::short(info.not_after.into());
             format!("{} · valid until {until}", info.fingerprint)
         };
         let is_ca = found
@@ -130,7 +131,7 @@ pub(super) fn certificate_json(one: &StoredCertificate) -> Json {
 
 fn chain_json(chain: &CertificateChain) -> Json {
     let info = chain.info();
-    let at = |time| time::from_system_time(time).to_string();
+    let at = |time| Timestamp::from(time).to_string();
     json!({
         "subject": info.subject,
         "names": info.names,

@@ -6,10 +6,10 @@ mod sign;
 use std::process::ExitCode;
 
 use clap::Subcommand;
-use holdfast_client::Override;
+use holdfast_client::{Override, Timestamp};
 use serde::Serialize;
 
-use crate::{convert::time::from_system_time, error::CommandError, session::Session};
+use crate::{error::CommandError, session::Session};
 
 /// Sign and inspect emergency overrides: signed files that replace settings of a service for a limited time
 #[derive(Debug, Subcommand)]
@@ -58,8 +58,8 @@ impl<'a> OverrideView<'a> {
         Self {
             prefix: read.prefix(),
             signer: read.signer(),
-            signed_at: from_system_time(read.signed()).to_string(),
-            expires_at: from_system_time(read.expires()).to_string(),
+            signed_at: Timestamp::from(read.signed()).to_string(),
+            expires_at: Timestamp::from(read.expires()).to_string(),
             reason: read.reason(),
             fields: read.fields(),
         }

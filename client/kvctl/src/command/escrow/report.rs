@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use holdfast_client::escrow::EscrowProblem;
+use holdfast_client::{Timestamp, escrow::EscrowProblem};
 use serde::Serialize;
 use serde_json::json;
 
 use crate::{
-    convert::{duration, time},
+    convert::duration,
     error::CommandError,
     report::{ReportFormat, csv_line},
     session::Session,
@@ -84,7 +84,7 @@ pub(crate) fn columns(problem: &EscrowProblem) -> [String; 7] {
 pub(crate) fn export(problems: &[EscrowProblem], format: ReportFormat) -> String {
     let rows: Vec<_> = problems.iter().map(ProblemView::new).collect();
     if format == ReportFormat::Json {
-        let at = time::from_system_time(std::time::SystemTime::now()).to_string();
+        let at = Timestamp::from(std::time::SystemTime::now()).to_string();
         return format!("{:#}\n", json!({ "at": at, "problems": rows }));
     }
     let mut text = String::new();

@@ -3,7 +3,7 @@
 use std::time::SystemTime;
 
 use holdfast_client::{
-    Capability, Fleet,
+    Capability, Fleet, Timestamp,
     certificates::{CertificateInfo, CertificateName, StoredCertificate},
 };
 use maud::{Markup, html};
@@ -108,7 +108,7 @@ pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
             }
         }
     };
-    let date = |at| time::short(time::from_system_time(at));
+    let date = |at| time::short(Timestamp::from(at));
     let headings = [
         "Node",
         "Installed",

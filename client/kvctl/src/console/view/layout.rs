@@ -31,7 +31,7 @@ pub(in crate::console) fn page(
             @if let Some(end) = console.session_end {
                 form id="sign-out" method="post" action="/sign-out" {
                     button { "Sign out" }
-                    small.faint { "Session ends " (time::short(time::from_system_time(end))) " UTC" }
+                    small.faint { "Session ends " (time::short(end.into())) " UTC" }
                 }
             }
         }

@@ -1,6 +1,6 @@
 //! `ca show`: the cluster CA and the progress of its replacement.
 
-use holdfast_client::{Member, Rotation, certificates::CertificateChain};
+use holdfast_client::{Member, Rotation, Timestamp, certificates::CertificateChain};
 use serde_json::json;
 
 use super::rotation::rotation_json;
@@ -17,7 +17,7 @@ impl Show {
         let chain = CertificateChain::from_pem(ca.certificate.as_bytes())
             .map_err(|error| CommandError::failed(error.to_string()))?;
         let info = chain.info();
-        let [from, until] = [info.not_before, info.not_after].map(time::from_system_time);
+        let [from, until] = [info.not_before, info.not_after].map(Timestamp::from);
         let output = &session.output;
         if session.is_json() {
             return output.json(&json!({

@@ -3,16 +3,11 @@
 use std::time::Duration;
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
-use holdfast_client::{Fleet, FleetEntry, ReportState, Standing};
+use holdfast_client::{Fleet, FleetEntry, ReportState, Standing, Timestamp};
 use serde_json::{Value as Json, json};
 
 use crate::{
-    convert::{
-        duration,
-        text::count,
-        time::{self, from_system_time},
-        view::join,
-    },
+    convert::{duration, text::count, time, view::join},
     error::CommandError,
     session::Session,
 };
@@ -108,7 +103,7 @@ pub(crate) fn problems(entry: &FleetEntry) -> Vec<String> {
         problems.push(format!(
             "EMERGENCY OVERRIDE by {} until {}: {}",
             one.signer,
-            time::short(from_system_time(one.expires)),
+            time::short(one.expires.into()),
             one.reason
         ));
     }
@@ -189,7 +184,7 @@ fn entry_json(entry: &FleetEntry) -> Json {
         "items": items.collect::<Vec<_>>(),
         "override": report.override_in_use.as_ref().map(|one| json!({
             "signer": one.signer,
-            "expires_at": from_system_time(one.expires),
+            "expires_at": Timestamp::from(one.expires),
             "reason": one.reason,
         })),
     });
@@ -204,7 +199,7 @@ const OUTDATED_AFTER: Duration = Duration::from_secs(30);
 
 #[cfg(test)]
 mod tests {
-    use holdfast_client::{Report, ReportItem, ReportedOverride, Subject, Timestamp};
+    use holdfast_client::{Report, ReportItem, ReportedOverride, Subject};
     use std::time::SystemTime;
 
     use super::*;

@@ -7,11 +7,7 @@ use serde_json::json;
 
 use super::OverrideView;
 use crate::{
-    convert::{
-        arguments::read_text,
-        time::{self, from_system_time},
-        view::join,
-    },
+    convert::{arguments::read_text, time, view::join},
     error::CommandError,
     output::{BAD, GOOD},
     session::Session,
@@ -48,7 +44,7 @@ impl Show {
             output.json(&join(OverrideView::new(&read), json!({ "problem": null })))?;
             return Ok(ExitCode::SUCCESS);
         }
-        let until = time::short(from_system_time(read.expires()));
+        let until = time::short(read.expires().into());
         let rows = [
             ("prefix", read.prefix().to_owned()),
             ("signer", read.signer().to_owned()),

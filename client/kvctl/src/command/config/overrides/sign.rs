@@ -14,8 +14,7 @@ use super::OverrideView;
 use crate::{
     convert::{
         arguments::{file_to_write, read_text},
-        duration,
-        time::{self, from_system_time},
+        duration, time,
         view::join,
     },
     error::CommandError,
@@ -99,7 +98,7 @@ impl Sign {
             "signed by {} for {} until {} UTC: {}",
             signed.signer(),
             signed.prefix(),
-            time::short(from_system_time(signed.expires())),
+            time::short(signed.expires().into()),
             signed.fields().join(", ")
         ));
         Ok(ExitCode::SUCCESS)
