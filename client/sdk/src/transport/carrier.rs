@@ -88,6 +88,11 @@ pub(crate) fn has_ended(reason: &Reason) -> bool {
     matches!(reason.as_str(), RUNTIME_ENDED | STOPPED)
 }
 
+/// Whether a refusal says that the node in this process has stopped. The program knows that, so it is worth no warning.
+pub(crate) fn has_stopped(reason: &Reason) -> bool {
+    reason.as_str() == STOPPED
+}
+
 /// The reason of a refusal by [`Carrier::Orphaned`].
 const RUNTIME_ENDED: &str = "runtime_ended";
 /// The reason of a refusal by a node in this process. Other nodes send it with a code that allows another attempt.

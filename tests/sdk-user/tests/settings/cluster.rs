@@ -8,12 +8,27 @@ use holdfast_client::{
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::{Cluster, TIMEOUT, assert_refused, edit};
+use crate::{Cluster, TIMEOUT, assert_refused, edit, log::Log};
 
 #[derive(Deserialize)]
 struct Mail {
     host: Option<String>,
     password: Option<Secret<String>>,
+}
+
+#[tokio::test]
+async fn settings_that_outlive_their_replica_have_a_problem_but_log_no_warning() {
+    let cluster = Cluster::start().await;
+    let config = cluster.open::<Mail>("mail/").await;
+    let (log, _logging) = Log::capture();
+    cluster.node.shutdown().await;
+    let noticed = tokio::time::timeout(TIMEOUT, async {
+        while config.status().problem.is_none() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    });
+    noticed.await.unwrap();
+    assert!(!log.text().contains("WARN"), "{}", log.text());
 }
 
 #[tokio::test]

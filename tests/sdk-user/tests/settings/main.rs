@@ -10,6 +10,7 @@ mod cluster;
 mod forms;
 mod laws;
 mod layers;
+mod log;
 mod passwords;
 mod put_config;
 mod secrecy;

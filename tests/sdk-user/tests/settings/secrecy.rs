@@ -2,17 +2,13 @@
 
 #![allow(dead_code, reason = "most fields only have to be read by serde")]
 
-use std::{
-    collections::BTreeMap,
-    io,
-    sync::{Arc, Mutex},
-};
+use std::collections::BTreeMap;
 
 use holdfast_client::{Config, Secret, testing::MemoryStore};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value as Json, json};
 
-use crate::{assert_refused, edit, open, store_with};
+use crate::{assert_refused, edit, log::Log, open, store_with};
 
 #[derive(Debug, Deserialize)]
 struct One<T> {
@@ -160,23 +156,7 @@ async fn settings_that_do_not_fit_show_nothing_that_might_be_a_secret() {
 
 #[test]
 fn a_plain_key_that_fills_a_secret_is_reported_once() {
-    #[derive(Clone, Default)]
-    struct Log(Arc<Mutex<Vec<u8>>>);
-
-    impl io::Write for Log {
-        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-            self.0.lock().unwrap().write(bytes)
-        }
-
-        fn flush(&mut self) -> io::Result<()> {
-            Ok(())
-        }
-    }
-
-    let log = Log::default();
-    let writer = log.clone();
-    let subscriber = tracing_subscriber::fmt().with_writer(move || writer.clone());
-    let _logging = tracing::subscriber::set_default(subscriber.finish());
+    let (log, _logging) = Log::capture();
     let store = store_with(json!({"corp/user": "hunter2", "corp/password": "hunter2"}));
     let config = open::<Flat<BTreeMap<String, Login>>>(&store);
     assert_eq!(plain_secrets(&config), ["corp/password"]);
@@ -188,7 +168,7 @@ fn a_plain_key_that_fills_a_secret_is_reported_once() {
     store.put_secret("corp/password", "better");
     assert_eq!(plain_secrets(&config), [""; 0]);
 
-    let log = String::from_utf8(log.0.lock().unwrap().clone()).unwrap();
+    let log = log.text();
     assert_eq!(log.matches("corp/password").count(), 1, "{log}");
     assert!(log.contains("WARN") && !log.contains("hunter2"), "{log}");
 }

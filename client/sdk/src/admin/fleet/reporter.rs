@@ -23,10 +23,11 @@ use super::{
     queue::{Batch, ReportQueue},
 };
 use crate::{
-    Capability, Client, ReadError, WriteError,
+    Capability, Client, ReadError, Reason, WriteError,
     client::call::Call,
     error::Failure,
     transport::{
+        carrier,
         circuit::jittered,
         node::{Needs, Route},
     },
@@ -286,14 +287,15 @@ impl Shared {
         let now = Instant::now();
         match failure {
             // A rejection by the server, which is likely to persist.
-            refused @ Failure::Refused(_) => {
-                let problem = ReadError::from(refused).to_string();
+            Failure::Refused(status) => {
+                let has_stopped = carrier::has_stopped(&Reason::of(&status));
+                let problem = ReadError::from(Failure::Refused(status)).to_string();
                 let mut queue = self.queue.lock();
                 let mut is_first = false;
                 for version in &batch.versions {
                     is_first |= queue.mark_refused(version, &problem, now + repeat_interval());
                 }
-                if is_first {
+                if is_first && !has_stopped {
                     tracing::warn!(problem, "the cluster rejected the reports");
                 }
             }

@@ -218,7 +218,9 @@ impl Follower {
         let was_reverted = self.shared.is_reverted();
         let is_final =
             matches!(&error, WatchError::Refused { reason, .. } if carrier::has_ended(reason));
-        if !was_reverted {
+        let has_stopped =
+            matches!(&error, WatchError::Refused { reason, .. } if carrier::has_stopped(reason));
+        if !was_reverted && !has_stopped {
             tracing::warn!(%error, "the mirror cannot follow the cluster");
         }
         // Another cluster, as on a reinstalled host, neither takes a right away nor ends a denial.
