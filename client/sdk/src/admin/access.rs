@@ -80,7 +80,7 @@ pub struct AccessIdentity {
     pub revoked_at: Option<Timestamp>,
 }
 
-/// A newly issued certificate.
+/// A certificate that the cluster CA has just issued for the identity of a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IssuedCertificate {
     /// The new certificate, DER.

@@ -92,7 +92,7 @@ impl KeyRetention {
         if let Some(followed) = self.settings.get().filter(|_| prefers_cache)
             && let Ok(Some(newest)) = source.client.get(key).await
         {
-            followed
+            let _ = followed
                 .mirror
                 .wait_for(newest.entry.modified, TIMEOUT)
                 .await;

@@ -386,6 +386,7 @@ impl Mirror {
     /// }
     /// # Ok(()) }
     /// ```
+    #[must_use = "`false` means that the time has run out"]
     pub async fn wait_for(&self, revision: impl AwaitedRevision, timeout: Duration) -> bool {
         let Some(revision) = revision.number() else {
             return true;

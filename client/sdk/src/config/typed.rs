@@ -122,7 +122,7 @@ pub struct ConfigRead<T>(Guard<Arc<Loaded<T>>>);
 pub struct ConfigStatus {
     /// The revision of the settings in use; 0 for [`Config::fixed`].
     pub revision: u64,
-    /// Where the settings in use come from.
+    /// Where the settings in use come from. [`Origin::Cache`] is the usual case, and means this process's memory.
     pub origin: Origin,
     /// Whether a majority of the servers has confirmed a state since the start. If not, the configuration comes from one
     /// node or from a cache, and the cluster may have a newer one.
@@ -133,7 +133,8 @@ pub struct ConfigStatus {
     pub rejected: Option<Rejected>,
     /// The revision of a newer state that waits for its secrets.
     pub pending: Option<u64>,
-    /// Why the configuration cannot follow the cluster.
+    /// Why the configuration cannot follow the cluster. Servers that are unreachable or have no majority are not reported
+    /// here; they make the [age](Self::age) grow.
     pub problem: Option<String>,
     /// The revision that this process last wrote to the cache; 0 if it has written none.
     pub cached: u64,
@@ -386,6 +387,7 @@ impl<T> Config<T> {
     /// }
     /// # Ok(()) }
     /// ```
+    #[must_use = "`false` means that the time has run out"]
     pub async fn wait_for(&self, revision: impl AwaitedRevision, timeout: Duration) -> bool {
         let Some(revision) = revision.number() else {
             return true;

@@ -32,7 +32,7 @@ impl Client {
     ///
     /// * [`ReadError::Invalid`] if the key is empty or longer than 1,024 bytes.
     /// * [`ReadError::Denied`] if the client may not read the key.
-    /// * [`ReadError::Refused`] if the embedded replica of this client has stopped.
+    /// * [`ReadError::Refused`] if the embedded replica of this client has stopped. That holds for every call.
     /// * [`ReadError::Unreachable`] if no server responds in time, and [`ReadError::Unauthorized`]
     ///   if authentication fails.
     ///

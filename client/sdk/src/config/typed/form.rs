@@ -175,7 +175,7 @@ impl<T: DeserializeOwned> Config<T> {
     /// The write has succeeded also if this configuration cannot follow.
     async fn after_write(&self, revision: u64) -> Saved {
         if let Some(Store::Cluster { client, .. }) = self.editor.as_deref().map(Editor::store) {
-            self.wait_for(revision, client.timeout()).await;
+            let _ = self.wait_for(revision, client.timeout()).await;
         }
         Saved { revision }
     }

@@ -84,7 +84,7 @@ impl<'de> Deserializer<'de> for Reader<'_> {
             Content::Bytes(bytes) => visitor.visit_bytes(bytes),
             Content::Secret(field) => visitor.visit_newtype_struct(Reference::new(field)),
             Content::InvalidJson(line, column) => Err(FieldError::custom(format!(
-                "it is not valid JSON (line {line}, column {column})"
+                "it is not valid JSON (line {line}, column {column}), or has more than 127 levels"
             ))),
             Content::List(_) => {
                 let mut items = Parts::of(self);
