@@ -211,6 +211,20 @@ fn the_highest_layer_chooses_the_variant_and_keeps_common_fields() {
 }
 
 #[test]
+fn each_enum_gets_its_variant_whichever_layers_the_others_have() {
+    fn law<T: Settings>(random: &mut StdRng) {
+        let (defaults, value) = (json!(any::<T>(random)), any::<T>(random));
+        let mut keys = Keys::new();
+        for (name, field) in json!(value).as_object().unwrap() {
+            let layer = LAYERS[random.random_range(0..3)];
+            add_layer(&mut keys, "", &json!({name: field}), layer);
+        }
+        assert_reads(&keys, &defaults, &value);
+    }
+    for_types!(law: Enums, FlatEnums);
+}
+
+#[test]
 fn an_invalid_value_is_refused_by_name_and_never_replaced_by_a_default() {
     fn group_of(field: &str) -> &str {
         field.split(['/', '@']).next().unwrap()
@@ -241,6 +255,8 @@ fn an_invalid_value_is_refused_by_name_and_never_replaced_by_a_default() {
         assert!(!error.contains("hunter2"), "{error}");
         assert!(!problems::<T>(&keys, &defaults).is_empty(), "{field}");
     }
+    // One enum can choose its variant only after a later one has.
+    law::<FlatEnums>(&mut StdRng::seed_from_u64(4_403_995_486_492_905_794));
     for_types!(law: Plain, FlatPlain, FlatParts, Enums, FlatEnums);
 }
 

@@ -21,23 +21,38 @@ pub(super) fn layered_groups(trials: &mut Trials<'_>) -> Vec<Id> {
 }
 
 /// Lets the higher layers choose the variants of untagged and flattened enums.
+///
+/// A group cannot choose while the read fails before it, and another group's choice may end that failure. So the groups
+/// choose again as long as fewer fields are lost.
 pub(super) fn choose(trials: &mut Trials<'_>) {
-    for id in layered_groups(trials) {
-        let Some(group) = trials.find(id) else {
-            continue;
-        };
-        // Several names can be the same address or variant. A map keeps the last, so the highest layer must come last.
-        trials.parts(&group).sort_by_key(|field| field.rank);
-        let lowest = trials.parts(&group).first().map(|field| field.rank);
-        let lost = unused(trials, &group, |field| Some(field.rank) > lowest);
-        if !lost.is_empty() {
-            choose_flattened(trials, &group, &lost);
-            choose_untagged(trials, &group, lost.clone());
-            for field in &lost {
-                make_way(trials, id, *field, &lost);
-            }
+    let mut lost_before = usize::MAX;
+    loop {
+        let groups = layered_groups(trials).into_iter();
+        let lost = groups.map(|id| choose_within(trials, id)).sum();
+        if lost == 0 || lost >= lost_before {
+            return;
+        }
+        lost_before = lost;
+    }
+}
+
+/// Returns how many fields of higher layers were lost before the choice.
+fn choose_within(trials: &mut Trials<'_>, id: Id) -> usize {
+    let Some(group) = trials.find(id) else {
+        return 0;
+    };
+    // Several names can be the same address or variant. A map keeps the last, so the highest layer must come last.
+    trials.parts(&group).sort_by_key(|field| field.rank);
+    let lowest = trials.parts(&group).first().map(|field| field.rank);
+    let lost = unused(trials, &group, |field| Some(field.rank) > lowest);
+    if !lost.is_empty() {
+        choose_flattened(trials, &group, &lost);
+        choose_untagged(trials, &group, lost.clone());
+        for field in &lost {
+            make_way(trials, id, *field, &lost);
         }
     }
+    lost.len()
 }
 
 /// After a higher layer has set a tag, removes the lower field that its variant has refused: one that it does not
