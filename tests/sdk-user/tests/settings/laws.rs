@@ -8,7 +8,9 @@ use serde_json::{Value as Json, json};
 
 use crate::{
     Cluster, TIMEOUT, edit,
-    family::{Enums, FlatEnums, FlatMap, FlatParts, FlatPlain, Plain, Settings, Wide, any},
+    family::{
+        Enums, FlatChoices, FlatEnums, FlatMap, FlatParts, FlatPlain, Plain, Settings, Wide, any,
+    },
     passwords::{FlatLogins, Logins, MARK},
 };
 
@@ -34,7 +36,7 @@ async fn what_put_config_has_saved_reads_back_equal() {
         }
     }
     let cluster = Cluster::start().await;
-    for_types!(cluster, law: Plain, FlatPlain, FlatParts, Enums, FlatEnums, FlatMap, Wide);
+    for_types!(cluster, law: Plain, FlatPlain, FlatParts, Enums, FlatEnums, FlatChoices, FlatMap, Wide);
 }
 
 #[tokio::test]

@@ -274,6 +274,20 @@ fn a_flattened_option_keeps_its_defaults_beside_another_variant() {
 }
 
 #[test]
+fn a_flattened_option_does_not_return_to_a_lower_variant() {
+    #[derive(Debug, PartialEq, Deserialize)]
+    enum Net {
+        Tcp { port: u16 },
+        Socket(u16),
+    }
+    let defaults = json!({"Socket": 2});
+    for (port, expected) in [("80", Some(Net::Tcp { port: 80 })), ("bad", None)] {
+        let config = open::<Flat<Option<Net>>>(&json!({"Tcp/port": port}), &defaults).unwrap();
+        assert_eq!(config.load().all, expected);
+    }
+}
+
+#[test]
 fn explain_follows_aliases_and_variants() {
     #[derive(Debug, PartialEq, Deserialize)]
     #[serde(tag = "kind")]

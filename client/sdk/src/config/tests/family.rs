@@ -131,6 +131,14 @@ structs! {
         #[serde(flatten)]
         server: Server,
     }
+    FlatChoices {
+        #[serde(flatten)]
+        storage: Fields,
+        #[serde(flatten)]
+        fallback: Adjacent,
+        #[serde(flatten)]
+        transport: Transport,
+    }
     FlatMap {
         id: u16,
         #[serde(flatten)]
@@ -166,6 +174,13 @@ enums! {
     UntaggedFields {}
     #[serde(untagged, deny_unknown_fields)]
     StrictUntagged {}
+}
+
+/// Its variants have other names than those of [`Fields`].
+#[derive(Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+enum Transport {
+    Tcp { port: u16 },
+    Socket(u16),
 }
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
@@ -208,6 +223,7 @@ generate! {
         (0..count).map(|_| *pieces.choose(random).unwrap()).collect()
     };
     Host = |random| Host(any(random));
+    Transport = |random| if any(random) { Transport::Tcp { port: any(random) } } else { Transport::Socket(any(random)) };
     Unlimited = |_| Unlimited(f64::INFINITY);
     (u16, String) = |random| (any(random), any(random));
 }

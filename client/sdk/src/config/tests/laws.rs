@@ -9,7 +9,9 @@ use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IteratorRandom as _
 use serde_json::{Value as Json, json};
 use tempfile::NamedTempFile;
 
-use super::family::{Enums, FlatEnums, FlatMap, FlatParts, FlatPlain, Plain, Settings, Wide, any};
+use super::family::{
+    Enums, FlatChoices, FlatEnums, FlatMap, FlatParts, FlatPlain, Plain, Settings, Wide, any,
+};
 use crate::{
     Config, ConfigError, ConfigProvider, ConfigSchema, Entry, Key, Layer, MirrorView, Place,
     SchemaChecker, Value,
@@ -91,18 +93,6 @@ fn an_imported_file_gives_the_value_that_its_library_wrote() {
 
 #[test]
 fn integers_and_booleans_are_read_from_text_and_as_text() {
-    fn retype(json: &mut Json, random: &mut StdRng) {
-        match json {
-            Json::Object(fields) => fields.values_mut().for_each(|it| retype(it, random)),
-            Json::Array(items) => items.iter_mut().for_each(|it| retype(it, random)),
-            _ if random.random() => {}
-            Json::Number(_) | Json::Bool(_) => *json = json.to_string().into(),
-            Json::String(text) if ["0", "7", "80", "true"].contains(&text.as_str()) => {
-                *json = text.parse().unwrap();
-            }
-            _ => {}
-        }
-    }
     fn law<T: Settings>(random: &mut StdRng) {
         let value: T = any(random);
         let mut json = json!(value);
@@ -215,13 +205,15 @@ fn each_enum_gets_its_variant_whichever_layers_the_others_have() {
     fn law<T: Settings>(random: &mut StdRng) {
         let (defaults, value) = (json!(any::<T>(random)), any::<T>(random));
         let mut keys = Keys::new();
-        for (name, field) in json!(value).as_object().unwrap() {
+        let mut json = json!(value);
+        retype(&mut json, random);
+        for (name, field) in json.as_object().unwrap() {
             let layer = LAYERS[random.random_range(0..3)];
             add_layer(&mut keys, "", &json!({name: field}), layer);
         }
         assert_reads(&keys, &defaults, &value);
     }
-    for_types!(law: Enums, FlatEnums);
+    for_types!(law: Enums, FlatEnums, FlatChoices);
 }
 
 #[test]
@@ -257,7 +249,7 @@ fn an_invalid_value_is_refused_by_name_and_never_replaced_by_a_default() {
     }
     // One enum can choose its variant only after a later one has.
     law::<FlatEnums>(&mut StdRng::seed_from_u64(4_403_995_486_492_905_794));
-    for_types!(law: Plain, FlatPlain, FlatParts, Enums, FlatEnums);
+    for_types!(law: Plain, FlatPlain, FlatParts, Enums, FlatEnums, FlatChoices);
 }
 
 /// `PROPTEST_CASES` and `PROPTEST_RNG_SEED` apply. A seed cannot be shrunk.
@@ -298,6 +290,20 @@ fn problems<T: Settings>(keys: &Keys, defaults: &Json) -> Vec<String> {
     let place = Place::default().role("web").node("n1");
     let problems = SchemaChecker::new(schema).unwrap().check(&place, keys);
     problems.iter().map(ToString::to_string).collect()
+}
+
+/// Turns some integers and booleans into text, and back.
+fn retype(json: &mut Json, random: &mut StdRng) {
+    match json {
+        Json::Object(fields) => fields.values_mut().for_each(|it| retype(it, random)),
+        Json::Array(items) => items.iter_mut().for_each(|it| retype(it, random)),
+        _ if random.random() => {}
+        Json::Number(_) | Json::Bool(_) => *json = json.to_string().into(),
+        Json::String(text) if ["0", "7", "80", "true"].contains(&text.as_str()) => {
+            *json = text.parse().unwrap();
+        }
+        _ => {}
+    }
 }
 
 /// Also stores `null`.

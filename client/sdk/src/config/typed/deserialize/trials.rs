@@ -93,6 +93,12 @@ impl<'a> Trials<'a> {
             || with.complaints.len() != without.complaints.len()
     }
 
+    /// Whether the type looks at a buffered node, even if it then discards it.
+    pub(super) fn is_read(&mut self, id: Id) -> bool {
+        let run = self.find(id).map(|path| self.run_hiding(&path));
+        run.is_some_and(|run| run.complaints.contains(&Complaint::Hidden(id)))
+    }
+
     /// Whether the type reads the node at a path even while another one is hidden.
     pub(super) fn is_reached_without(&mut self, at: &Path, other: Id) -> bool {
         let Some(other) = self.find(other) else {

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use holdfast_model::setting::{Content, Member, Scalar, choose_variants};
+use holdfast_model::setting::{Member, choose_variants};
 
 use super::{
     Id, Node,
@@ -63,10 +63,11 @@ pub(super) fn remove_foreign(trials: &mut Trials<'_>, last: &Path, run: &Run) ->
         let (position, tag_rank) = match run.fatal()? {
             Complaint::Unknown(name) => (
                 fields.iter().position(|field| field.name == *name),
-                upwards(group).find_map(|above| Some(tag(trials, above)?.1.rank)),
+                upwards(group).find_map(|above| tag_rank(trials, above)),
             ),
-            Complaint::WrongType(_) if fields.len() == 2 && last.len() == group.len() + 1 => {
-                (last.last().copied(), adjacent_tag(trials, group, run))
+            Complaint::WrongType(_) if last.len() == group.len() + 1 => {
+                let content = last[group.len()];
+                (Some(content), adjacent_tag_rank(trials, group, content))
             }
             _ => continue,
         };
@@ -97,8 +98,13 @@ pub(super) fn mark_unused(trials: &mut Trials<'_>) {
 /// A flattened enum takes the first field that is named like one of its variants.
 fn choose_flattened(trials: &mut Trials<'_>, group: &Path, lost: &[Id]) {
     let saved = trials.parts(group).clone();
+    let mut unread = lost.to_vec();
+    unread.retain(|id| !trials.is_read(*id));
     trials.parts(group).sort_by_key(|field| Reverse(field.rank));
-    if !lost.iter().any(|id| trials.is_used(*id)) {
+    // Within an option, a variant that does not fit is read, but not used.
+    let is_chosen =
+        lost.iter().any(|id| trials.is_used(*id)) || unread.iter().any(|id| trials.is_read(*id));
+    if !is_chosen {
         *trials.parts(group) = saved;
     }
 }
@@ -143,7 +149,11 @@ fn make_way(trials: &mut Trials<'_>, group: Id, lost: Id, all_lost: &[Id]) {
             obstacles.push(id);
         }
     }
-    if obstacles.is_empty() || fails_alike_without(trials, &path, all_lost) {
+    // A field that only needs another form also ends the read, but is in nobody's way.
+    if obstacles.is_empty()
+        || is_used_once_adapted(trials, lost)
+        || fails_alike_without(trials, &path, all_lost, rank)
+    {
         return;
     }
     let is_obstacle = |field: &mut Node| obstacles.contains(&field.state.id);
@@ -162,13 +172,21 @@ fn make_way(trials: &mut Trials<'_>, group: Id, lost: Id, all_lost: &[Id]) {
     }
 }
 
-/// Whether the type refuses the settings in the same way without the lost fields. Then a lower field is invalid, and not
-/// of another variant.
-fn fails_alike_without(trials: &mut Trials<'_>, group: &Path, lost: &[Id]) -> bool {
+/// Whether the type accepts the adapted settings, and uses the lost field.
+fn is_used_once_adapted(trials: &mut Trials<'_>, lost: Id) -> bool {
+    trials.tentatively(&[], |trials| {
+        walk::run(trials);
+        trials.run().result.is_ok() && trials.is_used(lost)
+    })
+}
+
+/// Whether the type refuses the settings in the same way without the lost fields from this rank up. Then a lower field is
+/// invalid, and not of another variant.
+fn fails_alike_without(trials: &mut Trials<'_>, group: &Path, lost: &[Id], rank: usize) -> bool {
     let mut result_without = |left_out: &[Id]| {
         trials.tentatively(&[], |trials| {
             let fields = trials.parts(group);
-            fields.retain(|field| !left_out.contains(&field.state.id));
+            fields.retain(|field| field.rank < rank || !left_out.contains(&field.state.id));
             walk::run(trials);
             trials.run().result
         })
@@ -194,8 +212,7 @@ fn is_read_without(trials: &mut Trials<'_>, group: &Path, position: usize, lost:
     complaints.contains(&Complaint::Hidden(lost))
         && trials.tentatively(&[], |trials| {
             trials.parts(group).remove(position);
-            walk::run(trials);
-            trials.run().result.is_ok() && trials.is_used(lost)
+            is_used_once_adapted(trials, lost)
         })
 }
 
@@ -227,28 +244,32 @@ fn members(trials: &mut Trials<'_>, group: &Path) -> Vec<Member> {
     members
 }
 
-/// The tag of a group, with its path. Unlike other fields, a tag is missed before anything is read.
-fn tag(trials: &mut Trials<'_>, group: &Path) -> Option<(Vec<usize>, Node)> {
+/// The rank of the tag of a group.
+fn tag_rank(trials: &mut Trials<'_>, group: &Path) -> Option<usize> {
     let count = trials.node(group).content.parts().len();
-    (0..count).find_map(|position| {
-        let run = trials.run_without(group, position);
-        let field = &trials.parts(group)[position];
-        let is_missed =
-            matches!(run.fatal(), Some(Complaint::Missing(name)) if *name == field.name);
-        let is_tag = is_missed && field.content.scalar().is_some();
-        is_tag.then(|| ([group, &[position]].concat(), field.clone()))
-    })
+    let position = (0..count).find(|position| is_tag(trials, group, *position))?;
+    Some(trials.parts(group)[position].rank)
 }
 
-/// The rank of a tag that has a content beside it. Unlike an internal tag, it can also be written as a group.
-fn adjacent_tag(trials: &mut Trials<'_>, group: &Path, run: &Run) -> Option<usize> {
-    let (path, tag) = tag(trials, group)?;
-    let Scalar::Text(variant) = tag.content.scalar()? else {
+/// The rank of the tag that belongs to a content beside it. Only such an enum, without its tag, complains of a second content.
+fn adjacent_tag_rank(trials: &mut Trials<'_>, group: &Path, content: usize) -> Option<usize> {
+    if !is_layered(trials.node(group)) {
         return None;
-    };
-    let mut as_group = Node::absent(&tag.name);
-    as_group.content = Content::Group(vec![Node::absent(&variant)]);
-    (trials.run_instead(&path, as_group) == *run).then_some(tag.rank)
+    }
+    let twin = Node::absent(&trials.parts(group)[content].name);
+    let position = (0..trials.parts(group).len()).find(|&position| {
+        let path = [group, &[position]].concat();
+        is_tag(trials, group, position) && trials.run_instead(&path, twin.clone()).has_duplicate()
+    })?;
+    Some(trials.parts(group)[position].rank)
+}
+
+/// Unlike other fields, a tag is missed before anything is read.
+fn is_tag(trials: &mut Trials<'_>, group: &Path, position: usize) -> bool {
+    let run = trials.run_without(group, position);
+    let field = &trials.parts(group)[position];
+    let is_missed = matches!(run.fatal(), Some(Complaint::Missing(name)) if *name == field.name);
+    is_missed && field.content.scalar().is_some()
 }
 
 fn unused(trials: &mut Trials<'_>, group: &Path, counts: impl Fn(&Node) -> bool) -> Vec<Id> {
