@@ -248,7 +248,9 @@ fn an_invalid_value_is_refused_by_name_and_never_replaced_by_a_default() {
         assert!(!problems::<T>(&keys, &defaults).is_empty(), "{field}");
     }
     // One enum can choose its variant only after a later one has.
-    law::<FlatEnums>(&mut StdRng::seed_from_u64(4_403_995_486_492_905_794));
+    for seed in [4_403_995_486_492_905_794, 17_295_736_305_750_516_576] {
+        law::<FlatEnums>(&mut StdRng::seed_from_u64(seed));
+    }
     for_types!(law: Plain, FlatPlain, FlatParts, Enums, FlatEnums, FlatChoices);
 }
 

@@ -22,18 +22,28 @@ pub(super) fn layered_groups(trials: &mut Trials<'_>) -> Vec<Id> {
 
 /// Lets the higher layers choose the variants of untagged and flattened enums.
 ///
-/// A group cannot choose while the read fails before it, and another group's choice may end that failure. So the groups
-/// choose again as long as fewer fields are lost.
+/// An enum cannot choose while the read fails before it, and the choice of a group beside it may end that failure. So the
+/// groups choose again as long as fewer fields are lost.
 pub(super) fn choose(trials: &mut Trials<'_>) {
     let mut lost_before = usize::MAX;
     loop {
-        let groups = layered_groups(trials).into_iter();
-        let lost = groups.map(|id| choose_within(trials, id)).sum();
+        let lost = choose_as_read(trials);
         if lost == 0 || lost >= lost_before {
             return;
         }
         lost_before = lost;
     }
+}
+
+/// Lets each group choose once the read reaches it. Returns how many fields of higher layers were lost.
+fn choose_as_read(trials: &mut Trials<'_>) -> usize {
+    let root = trials.node(&[]).state.id;
+    let mut open = layered_groups(trials);
+    let mut lost = 0;
+    while let Some(next) = open.iter().position(|&id| id == root || trials.is_read(id)) {
+        lost += choose_within(trials, open.remove(next));
+    }
+    lost
 }
 
 /// Returns how many fields of higher layers were lost before the choice.
