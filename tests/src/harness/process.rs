@@ -82,11 +82,12 @@ impl Process {
         }
     }
 
-    /// The other threads keep serving until the first thread gets a processor and handles the signal.
+    /// The other threads keep serving until the first thread handles the signal. It may wait for a processor or the disk first.
     fn wait_for_stop(&self) {
         let folder = PathBuf::from(format!("/proc/{}", self.pid()));
-        let deadline = Instant::now() + Duration::from_secs(5);
-        while matches!(state(&folder), Some('R' | 'S')) && Instant::now() < deadline {
+        let deadline = Instant::now() + Duration::from_secs(60);
+        while matches!(state(&folder), Some('R' | 'S' | 'D')) {
+            assert!(Instant::now() < deadline, "{} does not stop", self.pid());
             std::thread::sleep(Duration::from_millis(1));
         }
     }
