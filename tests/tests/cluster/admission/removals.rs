@@ -36,3 +36,24 @@ async fn a_removal_that_fails_halfway_may_have_happened() {
     let error = certificates.destroy(&name, "").await.unwrap_err();
     assert!(matches!(error, WriteError::Denied { .. }), "{error}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_retirement_that_fails_halfway_may_have_happened() {
+    let (cluster, admin) = start(1).await;
+    let (client, name) = (admin.client().await, "shop".parse().unwrap());
+    admin.ok("certificate issue shop --dns shop.example").await;
+    admin.ok("certificate renew shop").await;
+    let stored = client.certificates().get(&name).await.unwrap().unwrap();
+    let old = &stored.previous[0].info().fingerprint;
+    let [key, certificate] = [CertificatePart::Key, CertificatePart::Certificate]
+        .map(|part| CertificateName::previous(&name, old, part));
+    let rules = format!("--allow read,delete:certificates/ --deny delete:{certificate}");
+    let clerk = User::with(&cluster, "clerk", &rules).await.client().await;
+
+    let error = clerk.certificates().retire(&name, old, "").await;
+    assert!(client.get(key).await.unwrap().is_none(), "{error:?}");
+    assert!(error.unwrap_err().may_have_happened());
+
+    client.certificates().retire(&name, old, "").await.unwrap();
+    assert!(client.get(certificate).await.unwrap().is_none());
+}

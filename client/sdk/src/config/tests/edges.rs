@@ -219,6 +219,19 @@ fn a_whole_number_is_an_integer_as_in_a_schema() {
 }
 
 #[test]
+fn json_is_read_up_to_127_levels() {
+    let open_nested = |levels: usize| {
+        let store = MemoryStore::new();
+        let lists = "[".repeat(levels) + &"]".repeat(levels);
+        store.put_all([("field", Value::Json(lists))]);
+        store.config::<One<Json>>("").open_blocking().map(drop)
+    };
+    open_nested(127).unwrap();
+    let error = open_nested(128).unwrap_err().to_string();
+    assert!(error.contains("more than 127 levels"), "{error}");
+}
+
+#[test]
 fn any_key_replaces_what_was_saved_as_empty() {
     type Either = Result<BTreeMap<String, u8>, u8>;
     let defaults = || json!({"field": {"Err": 1}});
