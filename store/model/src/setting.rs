@@ -3,6 +3,7 @@
 //! Invariants:
 //! 1. A higher layer replaces the values of lower ones. Groups are merged field by field.
 //! 2. Each part knows its layer, because only the type or the schema can tell which fields exclude each other.
+//! 3. Each value knows those that it replaces, because a tag that repeats a lower one chooses no other variant.
 
 mod content;
 mod variant;
@@ -30,6 +31,8 @@ pub struct Setting<S = ()> {
     pub origin: Origin,
     /// The notes of a reader.
     pub state: S,
+    /// What lower layers have instead of its value, with their ranks.
+    replaced: Vec<(usize, Option<Scalar>)>,
 }
 
 /// Where a setting comes from. Keys are named by their fields, without prefix and layer.
@@ -73,6 +76,26 @@ impl<S: Default> Setting<S> {
         (Self::merge(layers, &mut clashes), clashes)
     }
 
+    /// Takes note of the keys that do not count, because a higher layer has a key for the same field.
+    pub fn note_overridden<'a>(
+        &mut self,
+        keys: impl IntoIterator<Item = (&'a str, usize, &'a Value)>,
+    ) {
+        let (overridden, _) = Self::of_layers(None, keys, None);
+        self.note_replaced(&overridden);
+    }
+
+    /// The rank of the layer that has changed it to its value. Higher layers only repeat that value.
+    pub fn rank_of_change(&self) -> usize {
+        let own = self.content.scalar();
+        let lower = self.replaced.iter().filter(|(rank, _)| *rank < self.rank);
+        let others = lower.clone().filter(|(_, value)| *value != own);
+        let last_other = others.map(|(rank, _)| *rank).max();
+        let repetitions = lower.map(|(rank, _)| *rank);
+        let repetitions = repetitions.filter(|rank| Some(*rank) > last_other);
+        repetitions.min().unwrap_or(self.rank)
+    }
+
     /// The value of one key.
     pub fn of_value(field: &str, rank: usize, value: &Value) -> Self {
         let origin = Origin::Key(field.into());
@@ -105,6 +128,9 @@ impl<S: Default> Setting<S> {
         top.state = S::default();
         let replaced = layers.iter().rposition(|lower| top.replaces(lower));
         let mut groups = layers.split_off(replaced.map_or(0, |last| last + 1));
+        if !top.content.is_group() {
+            layers.iter().for_each(|lower| top.note_replaced(lower));
+        }
         if groups.is_empty() {
             return top;
         }
@@ -144,6 +170,7 @@ impl<S: Default> Setting<S> {
             rank,
             origin,
             state: S::default(),
+            replaced: Vec::new(),
         }
     }
 
@@ -175,6 +202,21 @@ impl<S: Default> Setting<S> {
             }
         };
         Self::new(content, rank, origin.clone())
+    }
+
+    fn note_replaced(&mut self, lower: &Self) {
+        let Content::Group(fields) = &mut self.content else {
+            self.replaced.push((lower.rank, lower.content.scalar()));
+            self.replaced.extend_from_slice(&lower.replaced);
+            return;
+        };
+        let parts = lower.content.parts().iter();
+        let by_name: BTreeMap<_, _> = parts.map(|part| (&part.name, part)).collect();
+        for field in fields {
+            if let Some(lower) = by_name.get(&field.name) {
+                field.note_replaced(lower);
+            }
+        }
     }
 
     fn replaces(&self, lower: &Self) -> bool {

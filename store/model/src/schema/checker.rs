@@ -93,7 +93,7 @@ impl SchemaChecker {
         place: &impl AsRef<Selector>,
         entries: impl IntoIterator<Item = (&'a Key, &'a Value)>,
     ) -> Vec<SchemaProblem> {
-        let mut chosen = BTreeMap::new();
+        let mut applicable = Vec::new();
         let mut problems = Vec::new();
         for (key, value) in entries {
             let Some(name) = key
@@ -106,11 +106,8 @@ impl SchemaChecker {
                 Ok((rollout::INSTANCES_FIELD, _)) => {}
                 Ok(_) if marks_empty(key.as_bytes()) && !self.schema.lenient => {}
                 Ok((field, layer)) => {
-                    if let Some(rank) = place.as_ref().rank(&layer, false)
-                        && chosen.get(field).is_none_or(|(other, _)| *other < rank)
-                    {
-                        chosen.insert(field, (rank, value));
-                    }
+                    let rank = place.as_ref().rank(&layer, false);
+                    applicable.extend(rank.map(|rank| (field, rank, value)));
                 }
                 Err(why) => problems.push(SchemaProblem {
                     field: name.to_owned(),
@@ -119,8 +116,16 @@ impl SchemaChecker {
                 }),
             }
         }
+        let mut chosen = BTreeMap::new();
+        for &(field, rank, value) in &applicable {
+            if chosen.get(field).is_none_or(|(other, _)| *other < rank) {
+                chosen.insert(field, (rank, value));
+            }
+        }
+        let mut overridden = applicable;
+        overridden.retain(|(field, rank, _)| *rank < chosen[field].0);
         let (document, clashes) = if self.schema.lenient {
-            tree::Document::lenient(&self.schema, &chosen)
+            tree::Document::lenient(&self.schema, &chosen, overridden)
         } else {
             tree::Document::strict(&self.schema.defaults, &chosen)
         };

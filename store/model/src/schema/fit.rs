@@ -82,7 +82,7 @@ impl<'s> Fitter<'s> {
         };
         for variant in &variants {
             if let Some(tag) = fields.iter().find(|field| is_tag(variant, field)) {
-                self.remove_foreign(variant, tag.rank, fields);
+                self.remove_foreign(variant, tag.rank_of_change(), fields);
                 return Some(variant);
             }
         }
@@ -100,7 +100,7 @@ impl<'s> Fitter<'s> {
         left.min_by_key(|variant| missing(resolve(self.root, variant), fields).len())
     }
 
-    /// Removes what the variant of a tag cannot have, from the layers below that tag.
+    /// Removes what the variant of a tag cannot have, from the layers below the one that has chosen it.
     fn remove_foreign(&self, variant: &'s Json, rank: usize, fields: &mut Vec<Setting>) {
         let is_strict = resolve(self.root, variant)["additionalProperties"] == false;
         fields.retain_mut(|field| {

@@ -22,10 +22,12 @@ impl Document {
     pub(super) fn lenient(
         schema: &ConfigSchema,
         values: &BTreeMap<&str, (usize, &Value)>,
+        overridden: Vec<(&str, usize, &Value)>,
     ) -> (Self, Vec<SchemaProblem>) {
         let defaults = Some(&schema.defaults).filter(|defaults| defaults.is_object());
         let keys = (values.iter()).map(|(field, (rank, value))| (*field, *rank, *value));
         let (mut settings, clashes) = Setting::of_layers(defaults, keys, None);
+        settings.note_overridden(overridden);
         fit(&schema.schema, &mut settings);
         let mut document = Self {
             json: serde_json::json!(settings.content),

@@ -19,7 +19,7 @@ use crate::{
     testing::MemoryStore,
 };
 
-type Keys = BTreeMap<Key, Value>;
+pub(super) type Keys = BTreeMap<Key, Value>;
 
 macro_rules! for_types {
     ($law:ident: $($type:ty),*) => {
@@ -255,7 +255,7 @@ fn an_invalid_value_is_refused_by_name_and_never_replaced_by_a_default() {
 }
 
 /// `PROPTEST_CASES` and `PROPTEST_RNG_SEED` apply. A seed cannot be shrunk.
-fn for_seeds(name: &str, law: fn(&mut StdRng)) {
+pub(super) fn for_seeds(name: &str, law: fn(&mut StdRng)) {
     let mut runner = TestRunner::new(Cases {
         cases: Cases::default().cases / 16,
         max_shrink_iters: 0,
@@ -279,14 +279,14 @@ fn assert_reads<T: Settings>(keys: &Keys, defaults: &Json, expected: &T) -> Conf
     config
 }
 
-fn open<T: Settings>(keys: &Keys, defaults: &Json) -> Result<Config<T>, ConfigError> {
+pub(super) fn open<T: Settings>(keys: &Keys, defaults: &Json) -> Result<Config<T>, ConfigError> {
     let store = MemoryStore::new();
     store.put_all((keys.iter()).map(|(key, value)| (key.as_str().unwrap(), value.clone())));
     let builder = store.config("").role("web").node("n1");
     builder.defaults(defaults).open_blocking()
 }
 
-fn problems<T: Settings>(keys: &Keys, defaults: &Json) -> Vec<String> {
+pub(super) fn problems<T: Settings>(keys: &Keys, defaults: &Json) -> Vec<String> {
     let mut schema = schema_of::<T>("", "web", "1");
     schema.defaults = defaults.clone();
     let place = Place::default().role("web").node("n1");
@@ -295,7 +295,7 @@ fn problems<T: Settings>(keys: &Keys, defaults: &Json) -> Vec<String> {
 }
 
 /// Turns some integers and booleans into text, and back.
-fn retype(json: &mut Json, random: &mut StdRng) {
+pub(super) fn retype(json: &mut Json, random: &mut StdRng) {
     match json {
         Json::Object(fields) => fields.values_mut().for_each(|it| retype(it, random)),
         Json::Array(items) => items.iter_mut().for_each(|it| retype(it, random)),
@@ -309,7 +309,7 @@ fn retype(json: &mut Json, random: &mut StdRng) {
 }
 
 /// Also stores `null`.
-fn add_layer(keys: &mut Keys, above: &str, json: &Json, layer: &str) {
+pub(super) fn add_layer(keys: &mut Keys, above: &str, json: &Json, layer: &str) {
     for (name, json) in json.as_object().unwrap() {
         let field = format!("{above}{}", name::encode(name));
         if json.as_object().is_some_and(|fields| !fields.is_empty()) {
@@ -321,7 +321,7 @@ fn add_layer(keys: &mut Keys, above: &str, json: &Json, layer: &str) {
     }
 }
 
-fn key(text: &str) -> Key {
+pub(super) fn key(text: &str) -> Key {
     text.parse().unwrap()
 }
 
@@ -329,4 +329,4 @@ fn null() -> Value {
     Value::Json("null".to_owned())
 }
 
-const LAYERS: [&str; 3] = ["", "@role:web", "@node:n1"];
+pub(super) const LAYERS: [&str; 3] = ["", "@role:web", "@node:n1"];

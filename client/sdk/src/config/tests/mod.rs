@@ -3,3 +3,4 @@
 mod edges;
 mod family;
 mod laws;
+mod mistakes;

@@ -22,6 +22,7 @@ mod parts;
 mod reader;
 mod refused_secret;
 mod trials;
+mod untagged;
 mod usage;
 mod variants;
 mod walk;

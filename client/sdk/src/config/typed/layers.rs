@@ -116,8 +116,7 @@ impl Place {
         (chosen, invalid)
     }
 
-    /// The field, the priority and the value of each entry. The keys of a rollout end up beside the cluster's, so they are tried
-    /// there, and replace no other variant or group.
+    /// The field, the priority and the value of each entry.
     pub(in crate::config) fn ranked<'a>(
         &self,
         chosen: &'a BTreeMap<String, Chosen>,
@@ -125,11 +124,33 @@ impl Place {
         chosen
             .iter()
             .filter_map(|(field, Chosen { layer, entry })| {
-                let is_rollout = matches!(layer, Layer::Role(name) if name == rollout::ROLE);
-                let layer = if is_rollout { &Layer::Cluster } else { layer };
-                let rank = self.selector.rank(layer, false)?;
-                Some((field.as_str(), rank, entry.value.as_ref()?))
+                Some((field.as_str(), self.rank(layer)?, entry.value.as_ref()?))
             })
+    }
+
+    /// The same for the entries that would apply without the chosen ones.
+    pub(super) fn overridden<'a>(
+        &self,
+        prefix: &'a str,
+        view: &'a MirrorView,
+        chosen: &BTreeMap<String, Chosen>,
+    ) -> impl Iterator<Item = (&'a str, usize, &'a Value)> {
+        let in_rollout = self.is_in_rollout(prefix, view);
+        settings(prefix, view).filter_map(move |entry| {
+            let (field, layer) = split(prefix, entry).ok()?;
+            let applies = self.selector.rank(&layer, in_rollout).is_some();
+            if !applies || chosen.get(field)?.layer == layer {
+                return None;
+            }
+            Some((field, self.rank(&layer)?, entry.value.as_ref()?))
+        })
+    }
+
+    /// The keys of a rollout end up beside the cluster's, so they are tried there, and replace no other variant or group.
+    fn rank(&self, layer: &Layer) -> Option<usize> {
+        let is_rollout = matches!(layer, Layer::Role(name) if name == rollout::ROLE);
+        let layer = if is_rollout { &Layer::Cluster } else { layer };
+        self.selector.rank(layer, false)
     }
 
     /// Whether a rollout has selected this instance.

@@ -86,8 +86,7 @@ impl<T: DeserializeOwned> ConfigLoader<T> {
         secrets: &SecretSnapshot,
     ) -> Surveyed {
         let (chosen, invalid) = self.choose(place, view);
-        let (mut settings, clashes) =
-            Node::of_layers(self.defaults.as_ref(), place.ranked(&chosen), None);
+        let (mut settings, clashes) = self.combine(place, view, &chosen, None);
         let (fits, _) = resolving(revealed(&chosen, secrets), || {
             let fits = deserialize::read::<T>(&mut settings).is_ok();
             deserialize::survey::<T>(&mut settings, Inquiry::All);
@@ -150,11 +149,7 @@ impl<T: DeserializeOwned> ConfigLoader<T> {
             return Err(key_error(&self.prefix, invalid));
         }
         let overlay = active_override.map(|it| with_decoded_names(it.tree()));
-        let (mut settings, clashes) = Node::of_layers(
-            self.defaults.as_ref(),
-            place.ranked(&chosen),
-            overlay.as_ref(),
-        );
+        let (mut settings, clashes) = self.combine(place, view, &chosen, overlay.as_ref());
         if let Some(clash) = clashes.first() {
             return Err(clash_error(clash, &chosen));
         }
@@ -171,6 +166,19 @@ impl<T: DeserializeOwned> ConfigLoader<T> {
             unused,
             active_override: active_override.cloned(),
         })
+    }
+
+    fn combine(
+        &self,
+        place: &Place,
+        view: &MirrorView,
+        chosen: &BTreeMap<String, Chosen>,
+        overlay: Option<&Json>,
+    ) -> (Node, Vec<Clash>) {
+        let (mut settings, clashes) =
+            Node::of_layers(self.defaults.as_ref(), place.ranked(chosen), overlay);
+        settings.note_overridden(place.overridden(&self.prefix, view, chosen));
+        (settings, clashes)
     }
 
     /// The entry of each field, and the keys that cannot be fields. Secrets that the type ignores are left out, whatever their

@@ -121,6 +121,20 @@ impl<'a> Trials<'a> {
         parts(self.node(path))
     }
 
+    /// The parts of a group, in their order.
+    pub(super) fn ids(&mut self, group: &Path) -> Vec<Id> {
+        self.parts(group).iter().map(|it| it.state.id).collect()
+    }
+
+    /// Returns a part to its place in an earlier order, which chooses the variants of flattened enums. Returns its position.
+    pub(super) fn put_back(&mut self, group: &Path, part: Node, order: &[Id]) -> usize {
+        let place = |part: &Node| order.iter().position(|id| *id == part.state.id);
+        let parts = self.parts(group);
+        let position = parts.partition_point(|other| place(other) < place(&part));
+        parts.insert(position, part);
+        position
+    }
+
     /// Does not look into hidden nodes.
     pub(super) fn find(&self, id: Id) -> Option<Vec<usize>> {
         self.select(&|node| node.state.id == id).pop()

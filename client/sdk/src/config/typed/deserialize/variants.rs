@@ -2,13 +2,11 @@
 
 use std::cmp::Reverse;
 
-use holdfast_model::setting::{Member, choose_variants};
-
 use super::{
     Id, Node,
     complaint::{Complaint, Run},
     trials::{Path, Trials, is_below, is_layered, upwards},
-    walk,
+    untagged, walk,
 };
 
 /// The groups in which a lower layer could choose the variant without any complaint.
@@ -57,7 +55,7 @@ fn choose_within(trials: &mut Trials<'_>, id: Id) -> usize {
     let lost = unused(trials, &group, |field| Some(field.rank) > lowest);
     if !lost.is_empty() {
         choose_flattened(trials, &group, &lost);
-        choose_untagged(trials, &group, lost.clone());
+        untagged::choose(trials, &group, lost.clone());
         for field in &lost {
             make_way(trials, id, *field, &lost);
         }
@@ -65,7 +63,7 @@ fn choose_within(trials: &mut Trials<'_>, id: Id) -> usize {
     lost.len()
 }
 
-/// After a higher layer has set a tag, removes the lower field that its variant has refused: one that it does not
+/// After a higher layer has changed a tag, removes the lower field that its variant has refused: one that it does not
 /// know, or the whole content beside the tag. Returns the group of that field.
 pub(super) fn remove_foreign(trials: &mut Trials<'_>, last: &Path, run: &Run) -> Option<Id> {
     for group in upwards(last) {
@@ -119,29 +117,7 @@ fn choose_flattened(trials: &mut Trials<'_>, group: &Path, lost: &[Id]) {
     }
 }
 
-/// An untagged enum takes the first variant that has all that it needs.
-fn choose_untagged(trials: &mut Trials<'_>, group: &Path, mut lost: Vec<Id>) {
-    let members = trials.tentatively(group, |trials| members(trials, group));
-    let (_, displaced) = choose_variants(&members);
-    let mut removed = Vec::new();
-    for position in displaced.into_iter().rev() {
-        removed.push(trials.parts(group).remove(position));
-    }
-    lost.retain(|id| trials.is_used(*id));
-    let fits_no_variant = trials.run().fatal() == Some(&Complaint::Other);
-    if lost.is_empty() && fits_no_variant {
-        return;
-    }
-    // A flattened option looks like a variant, but excludes nothing. So only what is in the way stays out.
-    for field in removed {
-        trials.parts(group).push(field);
-        if !lost.iter().all(|id| trials.is_used(*id)) {
-            trials.parts(group).pop();
-        }
-    }
-}
-
-/// Removes a lower field whose variant is in the way of a lost one, where [`members`] sees no variants: in a second enum, an
+/// Removes a lower field whose variant is in the way of a lost one, where [`untagged`] sees no variants: in a second enum, an
 /// enum within another one, or a map.
 fn make_way(trials: &mut Trials<'_>, group: Id, lost: Id, all_lost: &[Id]) {
     let Some((path, own)) = trials.find(group).zip(trials.find(lost)) else {
@@ -163,15 +139,17 @@ fn make_way(trials: &mut Trials<'_>, group: Id, lost: Id, all_lost: &[Id]) {
     if obstacles.is_empty()
         || is_used_once_adapted(trials, lost)
         || fails_alike_without(trials, &path, all_lost, rank)
+        || are_discarded(trials, &obstacles)
     {
         return;
     }
+    let order = trials.ids(&path);
     let is_obstacle = |field: &mut Node| obstacles.contains(&field.state.id);
     let removed = Vec::from_iter(trials.parts(&path).extract_if(.., is_obstacle));
     // Those that both variants have come back.
     for field in removed {
         let id = field.state.id;
-        trials.parts(&path).push(field);
+        trials.put_back(&path, field, &order);
         let is_common = trials.tentatively(&[], |trials| {
             walk::run(trials);
             trials.is_used(lost) && trials.is_used(id)
@@ -205,6 +183,14 @@ fn fails_alike_without(trials: &mut Trials<'_>, group: &Path, lost: &[Id], rank:
     result.is_err() && result == result_without(lost)
 }
 
+/// Whether the type accepts the settings but discards the obstacles, as a flattened option does with an invalid field.
+fn are_discarded(trials: &mut Trials<'_>, obstacles: &[Id]) -> bool {
+    trials.tentatively(&[], |trials| {
+        walk::run(trials);
+        trials.run().result.is_ok() && !obstacles.iter().any(|id| trials.is_used(*id))
+    })
+}
+
 /// Whether the type accepts the settings and uses the lost field if another one is left out.
 fn is_read_without(trials: &mut Trials<'_>, group: &Path, position: usize, lost: Id) -> bool {
     let set_hidden = |trials: &mut Trials<'_>, is_hidden| {
@@ -226,42 +212,14 @@ fn is_read_without(trials: &mut Trials<'_>, group: &Path, position: usize, lost:
         })
 }
 
-/// Which variants have each field. With all fields hidden, each variant complains once, of the first field that it has.
-fn members(trials: &mut Trials<'_>, group: &Path) -> Vec<Member> {
-    for field in trials.parts(group) {
-        field.state.is_hidden = true;
-    }
-    // A field whose placeholder ends the attempt lies beside the enum.
-    while let Some(&Complaint::Hidden(id)) = trials.run().fatal()
-        && let Some(field) = (trials.parts(group).iter_mut())
-            .find(|field| field.state.id == id && field.state.is_hidden)
-    {
-        field.state.is_hidden = false;
-    }
-    let mut members = Vec::new();
-    for _ in 0..trials.parts(group).len() {
-        let complaints = trials.run().complaints;
-        let first = &trials.parts(group)[0];
-        let own = Complaint::Hidden(first.state.id);
-        members.push(Member {
-            rank: first.rank,
-            variants: (0..complaints.len())
-                .filter(|&number| complaints[number] == own)
-                .collect(),
-        });
-        trials.parts(group).rotate_left(1);
-    }
-    members
-}
-
-/// The rank of the tag of a group.
+/// The rank of the layer that has chosen the tag of a group.
 fn tag_rank(trials: &mut Trials<'_>, group: &Path) -> Option<usize> {
     let count = trials.node(group).content.parts().len();
     let position = (0..count).find(|position| is_tag(trials, group, *position))?;
-    Some(trials.parts(group)[position].rank)
+    Some(trials.parts(group)[position].rank_of_change())
 }
 
-/// The rank of the tag that belongs to a content beside it. Only such an enum, without its tag, complains of a second content.
+/// The same for the tag that belongs to a content beside it. Only such an enum, without its tag, complains of a second content.
 fn adjacent_tag_rank(trials: &mut Trials<'_>, group: &Path, content: usize) -> Option<usize> {
     if !is_layered(trials.node(group)) {
         return None;
@@ -271,7 +229,7 @@ fn adjacent_tag_rank(trials: &mut Trials<'_>, group: &Path, content: usize) -> O
         let path = [group, &[position]].concat();
         is_tag(trials, group, position) && trials.run_instead(&path, twin.clone()).has_duplicate()
     })?;
-    Some(trials.parts(group)[position].rank)
+    Some(trials.parts(group)[position].rank_of_change())
 }
 
 /// Unlike other fields, a tag is missed before anything is read.
