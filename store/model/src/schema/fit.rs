@@ -32,8 +32,10 @@ impl<'s> Fitter<'s> {
         for part in self.parts_of(schema) {
             self.fit(part, setting, depth - 1);
         }
-        if let Some(variant) = self.choose(schema, setting) {
-            self.fit(variant, setting, depth - 1);
+        for keyword in ENUMS {
+            if let Some(variant) = self.choose(list(schema, keyword).collect(), setting) {
+                self.fit(variant, setting, depth - 1);
+            }
         }
         match &mut setting.content {
             Content::Group(fields) => self.fit_fields(schema, fields, depth),
@@ -70,8 +72,7 @@ impl<'s> Fitter<'s> {
     }
 
     /// Removes the fields that lower layers have for other variants.
-    fn choose(&mut self, schema: &'s Json, setting: &mut Setting) -> Option<&'s Json> {
-        let mut variants: Vec<_> = variants(schema).collect();
+    fn choose(&mut self, mut variants: Vec<&'s Json>, setting: &mut Setting) -> Option<&'s Json> {
         variants.retain(|variant| self.admits(variant, &setting.content, MAX_DEPTH));
         let (Content::Group(fields), [_, _, ..]) = (&mut setting.content, &variants[..]) else {
             return variants.first().copied();
@@ -175,12 +176,14 @@ fn missing<'s>(schema: &'s Json, fields: &[Setting]) -> Vec<&'s str> {
 }
 
 fn variants(schema: &Json) -> impl Iterator<Item = &Json> {
-    list(schema, "oneOf").chain(list(schema, "anyOf"))
+    ENUMS.into_iter().flat_map(|keyword| list(schema, keyword))
 }
 
 fn list<'s>(schema: &'s Json, keyword: &'static str) -> impl Iterator<Item = &'s Json> {
     schema[keyword].as_array().into_iter().flatten()
 }
 
+/// A structure that flattens a tagged and an untagged enum has both.
+const ENUMS: [&str; 2] = ["oneOf", "anyOf"];
 /// Enough for 100,000 keys.
 const MAX_STEPS: usize = 1_000_000;
