@@ -9,7 +9,8 @@ use serde_json::{Value as Json, json};
 use crate::{
     Cluster, TIMEOUT, edit,
     family::{
-        Enums, FlatChoices, FlatEnums, FlatMap, FlatParts, FlatPlain, Plain, Settings, Wide, any,
+        Enums, FlatChoices, FlatEnums, FlatKinds, FlatMap, FlatParts, FlatPlain, Plain, Settings,
+        Wide, any,
     },
     passwords::{FlatLogins, Logins, MARK},
 };
@@ -36,7 +37,7 @@ async fn what_put_config_has_saved_reads_back_equal() {
         }
     }
     let cluster = Cluster::start().await;
-    for_types!(cluster, law: Plain, FlatPlain, FlatParts, Enums, FlatEnums, FlatChoices, FlatMap, Wide);
+    for_types!(cluster, law: Plain, FlatPlain, FlatParts, Enums, FlatEnums, FlatChoices, FlatKinds, FlatMap, Wide);
 }
 
 #[tokio::test]

@@ -272,6 +272,21 @@ fn a_higher_layer_excuses_no_mistake_in_a_structure() {
 }
 
 #[test]
+fn a_converted_override_drops_no_invalid_field_behind_its_enum() {
+    #[derive(Debug, Deserialize)]
+    #[expect(dead_code, reason = "it is never read with success")]
+    struct Both {
+        #[serde(flatten)]
+        archive: Archive,
+        #[serde(flatten)]
+        rest: One<Option<u8>>,
+    }
+    let keys = json!({"field": "many", "path@node:n1": 7});
+    let error = open::<Both>(&keys, &json!({})).unwrap_err();
+    assert!(error.starts_with("field: "), "{error}");
+}
+
+#[test]
 fn a_flattened_option_keeps_its_defaults_beside_another_variant() {
     #[derive(Deserialize)]
     struct Both {
@@ -297,6 +312,29 @@ fn a_flattened_option_does_not_return_to_a_lower_variant() {
     for (port, expected) in [("80", Some(Net::Tcp { port: 80 })), ("bad", None)] {
         let config = open::<Flat<Option<Net>>>(&json!({"Tcp/port": port}), &defaults).unwrap();
         assert_eq!(config.load().all, expected);
+    }
+}
+
+#[test]
+fn a_flattened_option_gets_the_highest_variant_or_none() {
+    #[derive(Debug, PartialEq, Deserialize)]
+    #[serde(tag = "kind", content = "value")]
+    enum Limit {
+        Count(u16),
+        Off,
+    }
+    let keys = json!({"kind": "Count", "value": 5, "kind@node:n1": "Off"});
+    let config = open::<Flat<Option<Limit>>>(&keys, &json!({})).unwrap();
+    assert_eq!(config.load().all, Some(Limit::Off));
+
+    for (region, is_valid) in [(json!(7), true), (json!([]), false)] {
+        let keys = json!({"bucket": "b", "region": region});
+        let config = open::<Flat<Option<Archive>>>(&keys, &json!({"path": "p"})).unwrap();
+        let is_remote = |archive: &Archive| matches!(archive, Archive::Remote { .. });
+        assert_eq!(
+            config.load().all.as_ref().map(is_remote),
+            is_valid.then_some(true)
+        );
     }
 }
 

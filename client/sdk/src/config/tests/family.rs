@@ -139,6 +139,13 @@ structs! {
         #[serde(flatten)]
         transport: Transport,
     }
+    /// Its schema has one list of variants for each enum.
+    FlatKinds {
+        #[serde(flatten)]
+        transport: Transport,
+        #[serde(flatten)]
+        storage: UntaggedFields,
+    }
     FlatMap {
         id: u16,
         #[serde(flatten)]

@@ -10,7 +10,8 @@ use serde_json::{Value as Json, json};
 use tempfile::NamedTempFile;
 
 use super::family::{
-    Enums, FlatChoices, FlatEnums, FlatMap, FlatParts, FlatPlain, Plain, Settings, Wide, any,
+    Enums, FlatChoices, FlatEnums, FlatKinds, FlatMap, FlatParts, FlatPlain, Plain, Settings, Wide,
+    any,
 };
 use crate::{
     Config, ConfigError, ConfigProvider, ConfigSchema, Entry, Key, Layer, MirrorView, Place,
@@ -197,7 +198,7 @@ fn the_highest_layer_chooses_the_variant_and_keeps_common_fields() {
             assert_eq!(is_highest, !inherited.contains(&field), "{field}");
         }
     }
-    for_types!(law: Enums, FlatEnums);
+    for_types!(law: Enums, FlatEnums, FlatKinds);
 }
 
 #[test]
@@ -213,7 +214,7 @@ fn each_enum_gets_its_variant_whichever_layers_the_others_have() {
         }
         assert_reads(&keys, &defaults, &value);
     }
-    for_types!(law: Enums, FlatEnums, FlatChoices);
+    for_types!(law: Enums, FlatEnums, FlatChoices, FlatKinds);
 }
 
 #[test]

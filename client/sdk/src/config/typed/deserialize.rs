@@ -18,6 +18,7 @@ mod aliases;
 mod blame;
 mod complaint;
 mod forms;
+mod obstacles;
 mod parts;
 mod reader;
 mod refused_secret;

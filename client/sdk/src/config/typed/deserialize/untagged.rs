@@ -19,21 +19,35 @@ pub(super) fn choose(trials: &mut Trials<'_>, group: &Path, mut lost: Vec<Id>) {
     let variants: HashMap<_, _> = (order.iter().copied())
         .zip(members.into_iter().map(|member| member.variants))
         .collect();
+    lost.retain(|id| !variants[id].is_empty());
+    if lost.is_empty() || displaced.is_empty() {
+        return;
+    }
+    // The type tries every option, but no variant after one that fits.
+    let read = order.iter().filter(|id| trials.is_read(**id));
+    let tried: BTreeSet<_> = read.flat_map(|id| variants[id].first()).copied().collect();
     let mut removed = Vec::new();
     for position in displaced.into_iter().rev() {
         removed.push(trials.parts(group).remove(position));
     }
-    lost.retain(|id| !variants[id].is_empty() && trials.is_used(*id));
-    let fits_no_variant = trials.run().fatal() == Some(&Complaint::Other);
+    let mut left = lost.iter().filter(|id| trials.find(**id).is_some());
+    let is_later_variant = left.any(|id| variants[id].is_disjoint(&tried));
+    let run = walk::tentatively(trials, |trials| {
+        lost.retain(|id| trials.is_used(*id));
+        trials.run()
+    });
+    // An option discards the complaint of its enum.
+    let fits_no_variant = run.fatal() == Some(&Complaint::Other)
+        || is_later_variant && run.discarded().contains(&Complaint::Other);
     if lost.is_empty() && fits_no_variant {
         return;
     }
     // An option with an invalid field still looks like a variant. So only what is in the way of another variant stays out.
     for field in removed {
         let own = &variants[&field.state.id];
-        let is_other = |id: &&Id| !variants[*id].is_subset(own);
+        let mut others = lost.iter().filter(|id| !variants[*id].is_subset(own));
         let position = trials.put_back(group, field, &order);
-        if !lost.iter().filter(is_other).all(|id| trials.is_used(*id)) {
+        if !walk::tentatively(trials, |trials| others.all(|id| trials.is_used(*id))) {
             trials.parts(group).remove(position);
         }
     }
@@ -42,7 +56,7 @@ pub(super) fn choose(trials: &mut Trials<'_>, group: &Path, mut lost: Vec<Id>) {
 /// A flattened option complains like a variant, but excludes nothing.
 fn members_without_options(trials: &mut Trials<'_>, group: &Path) -> Vec<Member> {
     let (id, order) = (trials.node(group).state.id, trials.ids(group));
-    let optional = trials.tentatively(&[], |trials| optional_fields(trials, id));
+    let optional = walk::tentatively(trials, |trials| optional_fields(trials, id));
     let mut members = trials.tentatively(group, |trials| members(trials, group));
     let mut options = BTreeSet::<usize>::new();
     for (member, id) in members.iter().zip(order) {
@@ -58,7 +72,6 @@ fn members_without_options(trials: &mut Trials<'_>, group: &Path) -> Vec<Member>
 
 /// The used fields without which the type only complains once more. Without a field of a variant, it would try the next one.
 fn optional_fields(trials: &mut Trials<'_>, group: Id) -> Vec<Id> {
-    walk::run(trials);
     let Some(group) = trials.find(group) else {
         return Vec::new();
     };
@@ -91,7 +104,8 @@ fn members(trials: &mut Trials<'_>, group: &Path) -> Vec<Member> {
     }
     let mut members = Vec::new();
     for _ in 0..trials.parts(group).len() {
-        let complaints = trials.run().complaints;
+        let run = trials.run();
+        let complaints = run.discarded();
         let first = &trials.parts(group)[0];
         let own = Complaint::Hidden(first.state.id);
         members.push(Member {

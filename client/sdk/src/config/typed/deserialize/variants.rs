@@ -5,8 +5,9 @@ use std::cmp::Reverse;
 use super::{
     Id, Node,
     complaint::{Complaint, Run},
+    obstacles,
     trials::{Path, Trials, is_below, is_layered, upwards},
-    untagged, walk,
+    untagged,
 };
 
 /// The groups in which a lower layer could choose the variant without any complaint.
@@ -57,7 +58,7 @@ fn choose_within(trials: &mut Trials<'_>, id: Id) -> usize {
         choose_flattened(trials, &group, &lost);
         untagged::choose(trials, &group, lost.clone());
         for field in &lost {
-            make_way(trials, id, *field, &lost);
+            obstacles::make_way(trials, id, *field, &lost);
         }
     }
     lost.len()
@@ -115,101 +116,6 @@ fn choose_flattened(trials: &mut Trials<'_>, group: &Path, lost: &[Id]) {
     if !is_chosen {
         *trials.parts(group) = saved;
     }
-}
-
-/// Removes a lower field whose variant is in the way of a lost one, where [`untagged`] sees no variants: in a second enum, an
-/// enum within another one, or a map.
-fn make_way(trials: &mut Trials<'_>, group: Id, lost: Id, all_lost: &[Id]) {
-    let Some((path, own)) = trials.find(group).zip(trials.find(lost)) else {
-        return;
-    };
-    if trials.is_used(lost) {
-        return;
-    }
-    let rank = trials.node(&own).rank;
-    let mut obstacles = Vec::new();
-    for position in 0..trials.parts(&path).len() {
-        let field = &trials.parts(&path)[position];
-        let id = field.state.id;
-        if is_below(field, rank) && is_read_without(trials, &path, position, lost) {
-            obstacles.push(id);
-        }
-    }
-    // A field that only needs another form also ends the read, but is in nobody's way.
-    if obstacles.is_empty()
-        || is_used_once_adapted(trials, lost)
-        || fails_alike_without(trials, &path, all_lost, rank)
-        || are_discarded(trials, &obstacles)
-    {
-        return;
-    }
-    let order = trials.ids(&path);
-    let is_obstacle = |field: &mut Node| obstacles.contains(&field.state.id);
-    let removed = Vec::from_iter(trials.parts(&path).extract_if(.., is_obstacle));
-    // Those that both variants have come back.
-    for field in removed {
-        let id = field.state.id;
-        trials.put_back(&path, field, &order);
-        let is_common = trials.tentatively(&[], |trials| {
-            walk::run(trials);
-            trials.is_used(lost) && trials.is_used(id)
-        });
-        if !is_common {
-            trials.parts(&path).retain(|field| field.state.id != id);
-        }
-    }
-}
-
-/// Whether the type accepts the adapted settings, and uses the lost field.
-fn is_used_once_adapted(trials: &mut Trials<'_>, lost: Id) -> bool {
-    trials.tentatively(&[], |trials| {
-        walk::run(trials);
-        trials.run().result.is_ok() && trials.is_used(lost)
-    })
-}
-
-/// Whether the type refuses the settings in the same way without the lost fields from this rank up. Then a lower field is
-/// invalid, and not of another variant.
-fn fails_alike_without(trials: &mut Trials<'_>, group: &Path, lost: &[Id], rank: usize) -> bool {
-    let mut result_without = |left_out: &[Id]| {
-        trials.tentatively(&[], |trials| {
-            let fields = trials.parts(group);
-            fields.retain(|field| field.rank < rank || !left_out.contains(&field.state.id));
-            walk::run(trials);
-            trials.run().result
-        })
-    };
-    let result = result_without(&[]);
-    result.is_err() && result == result_without(lost)
-}
-
-/// Whether the type accepts the settings but discards the obstacles, as a flattened option does with an invalid field.
-fn are_discarded(trials: &mut Trials<'_>, obstacles: &[Id]) -> bool {
-    trials.tentatively(&[], |trials| {
-        walk::run(trials);
-        trials.run().result.is_ok() && !obstacles.iter().any(|id| trials.is_used(*id))
-    })
-}
-
-/// Whether the type accepts the settings and uses the lost field if another one is left out.
-fn is_read_without(trials: &mut Trials<'_>, group: &Path, position: usize, lost: Id) -> bool {
-    let set_hidden = |trials: &mut Trials<'_>, is_hidden| {
-        for field in trials
-            .parts(group)
-            .iter_mut()
-            .filter(|it| it.state.id == lost)
-        {
-            field.state.is_hidden = is_hidden;
-        }
-    };
-    set_hidden(trials, true);
-    let complaints = trials.run_without(group, position).complaints;
-    set_hidden(trials, false);
-    complaints.contains(&Complaint::Hidden(lost))
-        && trials.tentatively(&[], |trials| {
-            trials.parts(group).remove(position);
-            is_used_once_adapted(trials, lost)
-        })
 }
 
 /// The rank of the layer that has chosen the tag of a group.

@@ -47,6 +47,17 @@ pub(super) fn run(trials: &mut Trials<'_>) -> Walked {
     Walked::Adapted
 }
 
+/// Runs an experiment on the adapted settings, and then undoes all changes.
+pub(super) fn tentatively<R>(
+    trials: &mut Trials<'_>,
+    experiment: impl FnOnce(&mut Trials<'_>) -> R,
+) -> R {
+    trials.tentatively(&[], |trials| {
+        run(trials);
+        experiment(trials)
+    })
+}
+
 struct Walk {
     /// The node that was revealed last.
     last: Id,
