@@ -1,6 +1,6 @@
 //! No layer hides a mistake in the settings: it is refused, or has the effect that serde gives it in a file.
 
-use rand::{RngExt as _, rngs::StdRng, seq::IndexedRandom as _};
+use rand::{RngExt as _, rngs::StdRng, seq::IteratorRandom as _};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
@@ -63,31 +63,29 @@ impl Settings for Lenient {}
 impl Generate for Lenient {
     fn generate(random: &mut StdRng) -> Self {
         let [first, second]: [u16; 2] = [any(random), any(random)];
+        let limits = [
+            Limit::Count(Some(first)),
+            Limit::Size { bytes: Some(first) },
+        ];
+        let logins = [Login::Pin { pin: first }, Login::Card { slot: first }];
+        let transports = [Transport::Tcp { port: first }, Transport::Socket(first)];
+        let archives = [
+            Archive::Disk { days: first },
+            Archive::Remote {
+                shard: first,
+                copies: second,
+            },
+        ];
         Self {
-            limit: match any(random) {
-                true => Limit::Count(Some(first)),
-                false => Limit::Size { bytes: Some(first) },
-            },
-            login: match any(random) {
-                true => Login::Pin { pin: first },
-                false => Login::Card { slot: first },
-            },
+            limit: limits.into_iter().choose(random).unwrap(),
+            login: logins.into_iter().choose(random).unwrap(),
             retry: Some(Retry {
                 attempts: any(random),
                 pause: Some(first),
                 jitter: Some(second),
             }),
-            transport: Some(match any(random) {
-                true => Transport::Tcp { port: first },
-                false => Transport::Socket(first),
-            }),
-            archive: match any(random) {
-                true => Archive::Disk { days: first },
-                false => Archive::Remote {
-                    shard: first,
-                    copies: second,
-                },
-            },
+            transport: transports.into_iter().choose(random),
+            archive: archives.into_iter().choose(random).unwrap(),
         }
     }
 }
@@ -167,7 +165,7 @@ fn make_mistake(json: &mut Json, random: &mut StdRng) {
     json["login"]["typo"] = json!(1);
     let mut fields = FIELDS.to_vec();
     fields.retain(|field| json.pointer(&format!("/{field}")).is_some_and(Json::is_u64));
-    let field = *fields.choose(random).unwrap();
+    let field = fields.into_iter().choose(random).unwrap();
     *json.pointer_mut(&format!("/{field}")).unwrap() = json!("many");
     if field != "login/typo" {
         json["login"].as_object_mut().unwrap().remove("typo");
