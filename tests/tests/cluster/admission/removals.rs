@@ -41,7 +41,9 @@ async fn a_removal_that_fails_halfway_may_have_happened() {
 async fn a_retirement_that_fails_halfway_may_have_happened() {
     let (cluster, admin) = start(1).await;
     let (client, name) = (admin.client().await, "shop".parse().unwrap());
-    admin.ok("certificate issue shop --dns shop.example").await;
+    admin
+        .ok("certificate issue shop --purpose encryption --algorithm p256")
+        .await;
     admin.ok("certificate renew shop").await;
     let stored = client.certificates().get(&name).await.unwrap().unwrap();
     let old = &stored.previous[0].info().fingerprint;
