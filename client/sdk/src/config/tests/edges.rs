@@ -273,17 +273,21 @@ fn a_higher_layer_excuses_no_mistake_in_a_structure() {
 
 #[test]
 fn a_converted_override_drops_no_invalid_field_behind_its_enum() {
-    #[derive(Debug, Deserialize)]
-    #[expect(dead_code, reason = "it is never read with success")]
+    #[derive(Debug, PartialEq, Deserialize)]
+    #[serde(untagged)]
+    enum Source {
+        Web { url: String, wait: Option<u8> },
+    }
+    #[derive(Debug, PartialEq, Deserialize)]
     struct Both {
         #[serde(flatten)]
         archive: Archive,
         #[serde(flatten)]
-        rest: One<Option<u8>>,
+        source: Source,
     }
-    let keys = json!({"field": "many", "path@node:n1": 7});
+    let keys = json!({"url": "u", "wait": "many", "path@node:n1": 7});
     let error = open::<Both>(&keys, &json!({})).unwrap_err();
-    assert!(error.starts_with("field: "), "{error}");
+    assert!(error.contains("untagged enum Source"), "{error}");
 }
 
 #[test]
