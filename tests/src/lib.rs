@@ -21,3 +21,9 @@ pub mod operator;
 pub mod recovery;
 pub mod releases;
 pub mod scenario;
+
+// They bring a protoc for the build script of etcd-client; see .cargo/protoc.
+#[cfg(all(target_os = "linux", target_arch = "aarch64"))]
+use protoc_bin_vendored_linux_aarch_64 as _;
+#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
+use protoc_bin_vendored_linux_x86_64 as _;

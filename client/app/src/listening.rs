@@ -12,7 +12,7 @@ use std::{
 };
 
 use holdfast_model::service::Port;
-use netlink_packet_core::{
+use netlink_packet_core_for_diag::{
     NLM_F_DUMP, NLM_F_REQUEST, NetlinkHeader, NetlinkMessage, NetlinkPayload, Nla as _,
 };
 use netlink_packet_sock_diag::{

@@ -3,7 +3,6 @@
 //! Invariants: (1) Only root gets the identity: commands that the node runs have the node's user. (2) Its key is stored nowhere.
 
 use std::{
-    convert::Infallible,
     fs::File,
     io,
     path::{Path, PathBuf},
@@ -41,17 +40,13 @@ pub(super) async fn serve(context: Arc<NodeContext>, vitals: Arc<dyn Vitals>) {
 }
 
 /// Says what the start of the node at `address` waits for. Drop it before [`serve`].
-pub(super) async fn serve_while_starting(
-    dir: &Path,
-    address: &str,
-    vitals: Arc<dyn Vitals>,
-) -> Infallible {
+pub(super) async fn serve_while_starting(dir: &Path, address: &str, vitals: Arc<dyn Vitals>) -> ! {
     // The socket has its name from the folder. If that cannot be used, the start says why.
     if !dir.exists() {
         drop(files::create_private_folder(dir));
     }
     let Ok(socket) = Socket::open(dir).await else {
-        return std::future::pending().await;
+        std::future::pending::<!>().await;
     };
     loop {
         let stream = socket.accept().await;

@@ -1,7 +1,6 @@
 //! A listed replica that has no cluster yet: it answers the others, and carries out the steps of the [founding].
 
 use std::{
-    convert::Infallible,
     sync::Arc,
     time::{Duration, SystemTime},
 };
@@ -171,7 +170,7 @@ async fn try_to_join(replica: &Embedded, token: JoinToken) -> Result<Attempt, Em
 }
 
 /// Closes all other connections, so that clients and peers take this replica for one that is down.
-async fn answer_greetings(listener: TcpListener, greeter: Greeter) -> Infallible {
+async fn answer_greetings(listener: TcpListener, greeter: Greeter) -> ! {
     let mut connections = JoinSet::new();
     loop {
         let Ok((stream, _)) = listener.accept().await else {

@@ -30,7 +30,7 @@ pub(crate) struct Stamp {
 #[derive(Default)]
 pub(crate) struct Staged {
     /// Sorted by key, each key once. `None`: delete the key.
-    pub(crate) writes: SmallVec<[(Key, Option<Arc<Entry>>); 1]>,
+    pub(crate) writes: SmallVec<(Key, Option<Arc<Entry>>), 1>,
     /// Wrapped data keys of the sealed values among the writes.
     pub(crate) wraps: Vec<(Key, Wrap)>,
     /// The transaction also contained writes that cancel out. As in etcd, they still create a revision.

@@ -27,7 +27,7 @@ pub struct Change {
 }
 
 /// Events of a change. Most changes affect one key.
-pub type ChangeEvents = SmallVec<[ChangeEvent; 1]>;
+pub type ChangeEvents = SmallVec<ChangeEvent, 1>;
 
 /// The change of one key.
 #[derive(Clone, Debug, PartialEq)]

@@ -7,7 +7,7 @@ use std::{
 };
 
 use holdfast_proto::{Key, KeyRange, Revision, ValueKind};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use crate::{
     State,
@@ -45,7 +45,7 @@ pub(crate) fn put(
     // All versions of a long key share the bytes of the stored key.
     let key = known.map_or(key, |(known, _)| known.clone());
     let wraps = wrap.map(|wrap| (key.clone(), wrap)).into_iter().collect();
-    let writes = smallvec![(key, Some(entry))];
+    let writes = SmallVec::from([(key, Some(entry))]);
     let staged = Staged {
         writes,
         wraps,
@@ -118,7 +118,7 @@ pub(crate) fn transact(
         .into_iter()
         .filter(|(key, _)| put(key))
         .collect();
-    let writes: SmallVec<_> = writes.into_iter().filter(changed).collect();
+    let writes: SmallVec<_, 1> = writes.into_iter().filter(changed).collect();
     let staged = Staged {
         has_cancelled: writes.len() < count,
         writes,

@@ -15,6 +15,10 @@ mod files;
 mod http2;
 mod settings;
 
+// Only the example uses it, but a dependency of examples cannot be optional.
+#[cfg(feature = "libfuzzer")]
+use libfuzzer_sys as _;
+
 /// Returns whether the parser accepts the bytes.
 pub type Target = fn(&[u8]) -> bool;
 

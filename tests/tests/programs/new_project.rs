@@ -103,7 +103,7 @@ async fn build_project(name: &str, main: &str) -> PathBuf {
     fs::create_dir(project.join("src")).unwrap();
     fs::write(project.join("src/main.rs"), main).unwrap();
 
-    let target = binaries::profile_folder().with_file_name("new-projects");
+    let target = binaries::target_folder().unwrap().join("new-projects");
     let code = project.join("code.ll");
     let emit = format!("--emit=llvm-ir={}", code.display());
     let with_code = ["rustc", "--", &emit, "-Ccodegen-units=1"];

@@ -81,10 +81,14 @@ struct Visitor {
 
 impl Visitor {
     fn new(address: SocketAddr, roots: TrustedRoots) -> Self {
-        let mut config = ClientConfig::builder()
-            .dangerous()
-            .with_custom_certificate_verifier(Arc::new(roots))
-            .with_no_client_auth();
+        let mut config = ClientConfig::builder_with_provider(
+            rustls::crypto::aws_lc_rs::default_provider().into(),
+        )
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(roots))
+        .with_no_client_auth();
         // A resumed session would not show the certificate.
         config.resumption = Resumption::disabled();
         Self {

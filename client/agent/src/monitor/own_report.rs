@@ -1,6 +1,6 @@
 //! The agent's report about itself: what keeps its services from reading, or the agent from starting again.
 
-use std::{convert::Infallible, path::PathBuf, sync::Arc, time::Duration};
+use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use holdfast_client::{Context, Report, Reporter, Subject, default_instance};
 use holdfast_model::finding::AGENTS;
@@ -42,9 +42,9 @@ impl OwnReport {
     }
 
     /// `others` returns the problems that other parts of the agent know.
-    pub(crate) async fn run(self, others: impl Fn() -> Vec<String>) -> Infallible {
+    pub(crate) async fn run(self, others: impl Fn() -> Vec<String>) -> ! {
         if !self.is_enabled {
-            return std::future::pending().await;
+            std::future::pending::<!>().await;
         }
         let subject = Subject::config(AGENTS);
         // An earlier run may have left one.

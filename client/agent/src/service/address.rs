@@ -8,11 +8,12 @@ mod announce;
 use std::{fmt, io, net::IpAddr, os::fd::AsRawFd as _, str::FromStr, time::Duration};
 
 use netlink_packet_core::{
-    NLM_F_ACK, NLM_F_CREATE, NLM_F_REPLACE, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload,
+    Emitable as _, NLM_F_ACK, NLM_F_CREATE, NLM_F_REPLACE, NLM_F_REQUEST, NetlinkMessage,
+    NetlinkPayload,
 };
 use netlink_packet_route::{
     AddressFamily, RouteNetlinkMessage,
-    address::{AddressAttribute, AddressFlags, AddressMessage, CacheInfo},
+    address::{AddressAttribute, AddressCacheInfo, AddressFlags, AddressMessage},
 };
 use nix::{
     ifaddrs::getifaddrs,
@@ -145,7 +146,7 @@ impl Interface {
         if self.is_first {
             self.remove()?;
         }
-        let mut lifetime = CacheInfo::default();
+        let mut lifetime = AddressCacheInfo::default();
         lifetime.ifa_valid = seconds;
         lifetime.ifa_preferred = if self.address.ip.is_ipv4() {
             seconds
@@ -154,8 +155,8 @@ impl Interface {
         };
         let mut message = self.message();
         // The lease shows that it is no duplicate, and the network has its route.
-        let mut flags = AddressFlags::Nodad;
-        flags.set(AddressFlags::Noprefixroute, self.address.ip.is_ipv6());
+        let mut flags = AddressFlags::NoDad;
+        flags.set(AddressFlags::NoPrefixRoute, self.address.ip.is_ipv6());
         message.attributes.extend([
             AddressAttribute::CacheInfo(lifetime),
             AddressAttribute::Flags(flags),
@@ -188,9 +189,8 @@ impl Interface {
 fn request(message: RouteNetlinkMessage, flags: u16) -> io::Result<()> {
     let mut message = NetlinkMessage::from(message);
     message.header.flags = NLM_F_REQUEST | NLM_F_ACK | flags;
-    message.finalize();
-    let mut buffer = vec![0; message.buffer_len()];
-    message.serialize(&mut buffer);
+    let mut buffer = Vec::new();
+    message.emit(&mut buffer).map_err(io::Error::other)?;
     let family = socket::AddressFamily::Netlink;
     let socket = socket::socket(
         family,
@@ -203,7 +203,7 @@ fn request(message: RouteNetlinkMessage, flags: u16) -> io::Result<()> {
     let length = socket::recv(socket.as_raw_fd(), &mut buffer, MsgFlags::MSG_DONTWAIT)?;
     let answer = NetlinkMessage::<RouteNetlinkMessage>::deserialize(&buffer[..length]);
     match answer.map_err(io::Error::other)?.payload {
-        NetlinkPayload::Error(error) if error.code.is_some() => Err(error.to_io()),
+        NetlinkPayload::Error(error) if !error.is_ack() => Err(error.to_io()),
         _ => Ok(()),
     }
 }

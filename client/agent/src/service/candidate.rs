@@ -1,6 +1,6 @@
 //! This node as a candidate for a service: keeps a lease, and follows the record of the service.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use futures::FutureExt as _;
 use holdfast_client::{Client, LeaseId, WatchItem, WatchOptions, WriteError};
@@ -111,7 +111,7 @@ impl Candidate {
     }
 
     /// Logs and remembers what the planner reports.
-    async fn follow_reports(&self) -> Infallible {
+    async fn follow_reports(&self) -> ! {
         let (mut reports, mut before) = (self.link.report.clone(), service::Report::default());
         loop {
             let report = reports.borrow_and_update().clone();
@@ -140,7 +140,7 @@ impl Candidate {
             });
             before = report;
             if reports.changed().await.is_err() {
-                return std::future::pending().await;
+                std::future::pending::<!>().await;
             }
         }
     }
@@ -234,7 +234,7 @@ impl Session<'_> {
         }
     }
 
-    async fn renew(&self) -> Infallible {
+    async fn renew(&self) -> ! {
         let Candidate {
             client, settings, ..
         } = self.candidate;
@@ -258,7 +258,7 @@ impl Session<'_> {
     }
 
     /// Reads the service after each change, and regularly, since a watch is slow to notice that its server is gone.
-    async fn observe(&self) -> Infallible {
+    async fn observe(&self) -> ! {
         let Candidate {
             client,
             settings,

@@ -1,6 +1,6 @@
 //! Carries out the planner's effects for a service: takes it over, runs it under a guard, checks it, and records what happens.
 
-use std::{convert::Infallible, future::pending, sync::Arc, time::Duration};
+use std::{future::pending, sync::Arc, time::Duration};
 
 use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use holdfast_client::{Transaction, services::ServiceError};
@@ -388,10 +388,7 @@ impl<'a> Holder<'a> {
 }
 
 /// Writes events in their order. Those that no longer fit are dropped.
-async fn write(
-    candidate: &Candidate,
-    mut events: mpsc::UnboundedReceiver<record::Event>,
-) -> Infallible {
+async fn write(candidate: &Candidate, mut events: mpsc::UnboundedReceiver<record::Event>) -> ! {
     let services = candidate.client.services();
     let mut complaint = Complaint::default();
     while let Some(event) = events.recv().await {

@@ -4,7 +4,6 @@
 //! if the guard fails.
 
 use std::{
-    convert::Infallible,
     io,
     path::{Path, PathBuf},
     process::Stdio,
@@ -115,10 +114,10 @@ impl Launcher {
     }
 
     /// Keeps a note of the service's processes, for the next agent.
-    pub(super) async fn remember(&self, guard: &Guarded) -> Infallible {
+    pub(super) async fn remember(&self, guard: &Guarded) -> ! {
         let (mut noted, mut complaint) = (Family::default(), Complaint::default());
         if self.is_unit {
-            return std::future::pending().await;
+            std::future::pending::<!>().await;
         }
         loop {
             let processes = guard.processes();

@@ -3,8 +3,6 @@
 //! Invariant: an event is written only onto the state for which it was decided. Otherwise a late confirmation that the guard is
 //! armed could end a later maintenance.
 
-use std::convert::Infallible;
-
 use holdfast_guard::{Deadline, Guarded};
 use holdfast_model::{
     cluster_version,
@@ -18,7 +16,7 @@ use crate::error::chain;
 
 impl Session<'_> {
     /// As the holder with this token: disarms and arms the guard, if there is one, and confirms it.
-    pub(super) async fn obey_maintenance(&self, token: u64, guard: Option<&Guarded>) -> Infallible {
+    pub(super) async fn obey_maintenance(&self, token: u64, guard: Option<&Guarded>) -> ! {
         let mut complaint = Complaint::default();
         let disarmed = || guard.filter(|guard| guard.report().disarmed.is_some());
         let armed = || guard.filter(|guard| guard.report().can_disarm && disarmed().is_none());
@@ -62,7 +60,7 @@ impl Session<'_> {
     }
 
     /// On every node: remembers a maintenance and writes it back after a restore. Ends one whose service has ended here.
-    pub(super) async fn track_maintenance(&self) -> Infallible {
+    pub(super) async fn track_maintenance(&self) -> ! {
         let mut complaint = Complaint::default();
         loop {
             let found = self.until(Instant::now(), |view| {

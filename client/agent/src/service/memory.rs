@@ -1,7 +1,6 @@
 //! What an agent remembers of a service after a restart or a reboot.
 
 use std::{
-    convert::Infallible,
     io,
     path::{Path, PathBuf},
     time::Duration,
@@ -56,7 +55,7 @@ impl Memory {
     }
 
     /// Writes the notes now, and after each change.
-    pub(super) async fn persist(&self) -> Infallible {
+    pub(super) async fn persist(&self) -> ! {
         let (mut changes, mut complaint) = (self.notes.subscribe(), Complaint::default());
         loop {
             let (file, notes) = (self.file.clone(), changes.borrow_and_update().clone());

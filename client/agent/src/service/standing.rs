@@ -1,6 +1,6 @@
 //! Tells the planner what keeps this machine from running a service, and the cluster whether this node is ready.
 
-use std::{convert::Infallible, time::Duration};
+use std::time::Duration;
 
 use holdfast_client::{Condition, Operation, Transaction, Value};
 use holdfast_model::service::Readiness;
@@ -15,7 +15,7 @@ use crate::{error::chain, settings::WithoutQuorum};
 
 impl Session<'_> {
     /// Tells the planner of each change.
-    pub(super) async fn inspect(&self) -> Infallible {
+    pub(super) async fn inspect(&self) -> ! {
         let Candidate {
             settings,
             launcher,
@@ -56,7 +56,7 @@ impl Session<'_> {
     }
 
     /// Tells the planner whether another program has a port that the service would need here.
-    pub(super) async fn watch_ports(&self) -> Infallible {
+    pub(super) async fn watch_ports(&self) -> ! {
         let Candidate { settings, link, .. } = self.candidate;
         loop {
             let ports = self
@@ -77,7 +77,7 @@ impl Session<'_> {
     }
 
     /// Writes the readiness whenever the cluster has another.
-    pub(super) async fn publish(&self) -> Infallible {
+    pub(super) async fn publish(&self) -> ! {
         let Candidate {
             client,
             settings,

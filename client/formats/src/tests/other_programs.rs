@@ -165,7 +165,7 @@ fn shown(value: &Value) -> String {
 }
 
 #[test]
-#[ignore = "ci: needs Node.js 20 and python-dotenv"]
+#[ignore = "ci: needs Node.js 26 and python-dotenv"]
 fn shells_node_and_python_read_exported_env_files_identically() {
     let mut entries = sample(400);
     entries.retain(|key, value| {

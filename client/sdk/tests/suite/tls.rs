@@ -80,13 +80,19 @@ async fn roots(client: &Client) -> Result<TrustedRoots, CertificateLoadError> {
 /// fingerprint that the client received.
 async fn handshake(certificate: &TlsCertificate, roots: &TrustedRoots) -> Result<String, String> {
     let (certificate, roots) = (Arc::new(certificate.clone()), Arc::new(roots.clone()));
-    let server = ServerConfig::builder()
-        .with_client_cert_verifier(roots.clone())
-        .with_cert_resolver(certificate.clone());
-    let mut client = ClientConfig::builder()
-        .dangerous()
-        .with_custom_certificate_verifier(roots)
-        .with_client_cert_resolver(certificate);
+    let server =
+        ServerConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into())
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_client_cert_verifier(roots.clone())
+            .with_cert_resolver(certificate.clone());
+    let mut client =
+        ClientConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into())
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .dangerous()
+            .with_custom_certificate_verifier(roots)
+            .with_client_cert_resolver(certificate);
     client.resumption = Resumption::disabled();
     let (near, far) = tokio::io::duplex(64 * 1024);
     let connector = TlsConnector::from(Arc::new(client));

@@ -1,7 +1,6 @@
 //! Executes keyring commands.
 
 use holdfast_proto::{Key, NodeId, Revision};
-use smallvec::smallvec;
 
 use super::{NodeKey, Recovery, RecoverySet};
 use crate::{
@@ -97,7 +96,7 @@ fn destroy(
     }
     if deletes_key {
         let staged = Staged {
-            writes: smallvec![(key.clone(), None)],
+            writes: [(key.clone(), None)].into(),
             ..Staged::default()
         };
         commit(state, stamp, staged, effects);

@@ -63,10 +63,14 @@ struct Visitor {
 
 impl Visitor {
     fn new(port: u16, roots: TrustedRoots) -> Arc<Self> {
-        let mut config = ClientConfig::builder()
-            .dangerous()
-            .with_custom_certificate_verifier(Arc::new(roots))
-            .with_no_client_auth();
+        let mut config = ClientConfig::builder_with_provider(
+            rustls::crypto::aws_lc_rs::default_provider().into(),
+        )
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(roots))
+        .with_no_client_auth();
         config.resumption = Resumption::disabled();
         Arc::new(Self {
             port,

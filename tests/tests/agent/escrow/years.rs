@@ -61,7 +61,7 @@ async fn agents_keep_their_identities_and_keys_current_for_three_years() {
                 .await
                 .json();
             let at: jiff::Timestamp = entry["at"].as_str()?.parse().ok()?;
-            (std::time::SystemTime::from(at) + MONTH / 2 > clock.now).then_some(())
+            (std::time::SystemTime::try_from(at).ok()? + MONTH / 2 > clock.now).then_some(())
         })
         .await
         .unwrap();

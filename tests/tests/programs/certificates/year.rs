@@ -40,7 +40,7 @@ async fn certificates_are_renewed_for_a_year_without_a_failed_request() {
         let certificate = &shown["certificate"];
         let expires: jiff::Timestamp = certificate["expires_at"].as_str().unwrap().parse().unwrap();
         assert!(
-            SystemTime::from(expires) > clock.now,
+            SystemTime::try_from(expires).unwrap() > clock.now,
             "expired on day {day}: {shown}"
         );
         serials.push(certificate["serial"].to_string());

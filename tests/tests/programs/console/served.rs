@@ -101,7 +101,12 @@ impl Company {
         let mut roots = RootCertStore::empty();
         let ca = CertificateDer::from_pem_file(self.file("ca.pem"));
         roots.add(ca.unwrap()).unwrap();
-        let tls = ClientConfig::builder().with_root_certificates(roots);
+        let tls = ClientConfig::builder_with_provider(
+            rustls::crypto::aws_lc_rs::default_provider().into(),
+        )
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_root_certificates(roots);
         let mut tls = tls.with_no_client_auth();
         tls.resumption = rustls::client::Resumption::disabled();
         let mut served = Served {

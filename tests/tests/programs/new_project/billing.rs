@@ -152,10 +152,14 @@ impl Pair {
             .trusted_roots("service-ca".parse().unwrap())
             .open()
             .await;
-        let mut tls = ClientConfig::builder()
-            .dangerous()
-            .with_custom_certificate_verifier(Arc::new(roots.unwrap()))
-            .with_no_client_auth();
+        let mut tls = ClientConfig::builder_with_provider(
+            rustls::crypto::aws_lc_rs::default_provider().into(),
+        )
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(roots.unwrap()))
+        .with_no_client_auth();
         tls.resumption = Resumption::disabled();
         let mut pair = Self {
             instances,
