@@ -19,15 +19,12 @@ pub struct AppendRequest {
 pub struct AppendResponse {
     #[prost(uint64, tag = "1")]
     pub sequence: u64,
-    /// These shorten the search for the end of the log. Each release sends only some of them.
+    /// With `conflict`, these shorten the search for the end of the log.
     ///
-    /// with `matched`, up to 0.2.1: a committed entry on the node's disk
-    #[prost(message, optional, tag = "6")]
-    pub committed: ::core::option::Option<super::super::log::v1::LogId>,
-    /// with `conflict`: the node has no entries from here on
+    /// the node has no entries from here on; absent: no hint
     #[prost(uint64, optional, tag = "7")]
     pub next_index: ::core::option::Option<u64>,
-    /// with `conflict`, from 0.2.2: some of the node's entries, up to its last one
+    /// some of the node's entries, up to its last one
     #[prost(message, repeated, tag = "8")]
     pub hint: ::prost::alloc::vec::Vec<super::super::log::v1::LogId>,
     #[prost(oneof = "append_response::Outcome", tags = "2, 3, 4, 5")]
@@ -145,21 +142,6 @@ pub struct LogSummary {
 pub struct Acknowledged {
     #[prost(uint64, tag = "1")]
     pub member: u64,
-    #[prost(message, optional, tag = "2")]
-    pub last: ::core::option::Option<super::super::log::v1::LogId>,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct LeaderEndedRequest {
-    /// vote of the caller, which identifies the leader
-    #[prost(message, optional, tag = "1")]
-    pub vote: ::core::option::Option<super::super::log::v1::Vote>,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct LeaderEndedResponse {
-    /// also false if this node follows another leader, or none
-    #[prost(bool, tag = "1")]
-    pub ended: bool,
-    /// the last entry of its log
     #[prost(message, optional, tag = "2")]
     pub last: ::core::option::Option<super::super::log::v1::LogId>,
 }
@@ -489,6 +471,7 @@ pub mod raft_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -710,31 +693,6 @@ pub mod raft_client {
                 .insert(GrpcMethod::new("holdfast.peer.v1.Raft", "Ping"));
             self.inner.unary(req, path, codec).await
         }
-        /// Whether this node suspects its current leader, too. Only earlier releases ask.
-        pub async fn leader_ended(
-            &mut self,
-            request: impl tonic::IntoRequest<super::LeaderEndedRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::LeaderEndedResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/holdfast.peer.v1.Raft/LeaderEnded",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("holdfast.peer.v1.Raft", "LeaderEnded"));
-            self.inner.unary(req, path, codec).await
-        }
         /// Forwards proposals of a follower to the leader in batches. Long-lived.
         pub async fn forward(
             &mut self,
@@ -796,6 +754,7 @@ pub mod raft_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with RaftServer.
@@ -839,14 +798,6 @@ pub mod raft_server {
             &self,
             request: tonic::Request<super::PingRequest>,
         ) -> std::result::Result<tonic::Response<super::PingResponse>, tonic::Status>;
-        /// Whether this node suspects its current leader, too. Only earlier releases ask.
-        async fn leader_ended(
-            &self,
-            request: tonic::Request<super::LeaderEndedRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::LeaderEndedResponse>,
-            tonic::Status,
-        >;
         /// Server streaming response type for the Forward method.
         type ForwardStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::ForwardReplies, tonic::Status>,
@@ -1214,49 +1165,6 @@ pub mod raft_server {
                     };
                     Box::pin(fut)
                 }
-                "/holdfast.peer.v1.Raft/LeaderEnded" => {
-                    #[allow(non_camel_case_types)]
-                    struct LeaderEndedSvc<T: Raft>(pub Arc<T>);
-                    impl<T: Raft> tonic::server::UnaryService<super::LeaderEndedRequest>
-                    for LeaderEndedSvc<T> {
-                        type Response = super::LeaderEndedResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::LeaderEndedRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Raft>::leader_ended(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = LeaderEndedSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
                 "/holdfast.peer.v1.Raft/Forward" => {
                     #[allow(non_camel_case_types)]
                     struct ForwardSvc<T: Raft>(pub Arc<T>);
@@ -1400,6 +1308,7 @@ pub mod node_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -1969,6 +1878,7 @@ pub mod node_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with NodeServer.

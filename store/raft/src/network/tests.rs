@@ -1,4 +1,4 @@
-//! A peer of an earlier release that answers one append, and then freezes.
+//! A peer that answers one append, and then freezes.
 
 use std::future::pending;
 
@@ -24,7 +24,6 @@ use crate::{
 async fn an_append_succeeds_only_if_the_peer_answers_it() {
     let (mut peer, _dir) = peer(wire::AppendResponse {
         outcome: Some(Outcome::Matched(wire::AppendMatched::default())),
-        committed: Some(log_id_to_wire(&log_id(1, 99))),
         ..Default::default()
     });
     let answered = peer.append_entries(append_after(50), option()).await;
@@ -34,10 +33,11 @@ async fn an_append_succeeds_only_if_the_peer_answers_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_length_of_its_log_becomes_a_hint() {
+async fn the_end_of_its_log_becomes_a_hint() {
     let (mut peer, _dir) = peer(wire::AppendResponse {
         outcome: Some(Outcome::Conflict(true)),
         next_index: Some(41),
+        hint: vec![log_id_to_wire(&log_id(1, 40))],
         ..Default::default()
     });
     let answer = peer.append_entries(append_after(50), option()).await;
@@ -158,13 +158,6 @@ impl raft_server::Raft for Freezing {
         &self,
         _: Request<wire::TransferLeaderRequest>,
     ) -> Result<Response<wire::TransferLeaderResponse>> {
-        pending().await
-    }
-
-    async fn leader_ended(
-        &self,
-        _: Request<wire::LeaderEndedRequest>,
-    ) -> Result<Response<wire::LeaderEndedResponse>> {
         pending().await
     }
 

@@ -306,7 +306,7 @@ where
                 };
                 Ok(Err(AppendError::Conflict {
                     log_id: previous,
-                    hint: conflict_hint(&answer, previous),
+                    hint: conflict_hint(&answer),
                 }))
             }
             Some(Outcome::HigherVote(vote)) => {
@@ -328,14 +328,9 @@ where
 }
 
 /// Where consensus looks next for the end of the peer's log. It verifies the place, so a wrong hint only costs a request.
-fn conflict_hint(answer: &wire::AppendResponse, previous: LogId) -> Option<ConflictHint> {
-    let mut entries: Vec<_> = answer.hint.iter().map(log_id_from_wire).collect();
-    // Earlier releases name only the length of their log.
-    if entries.is_empty() {
-        let last = answer.next_index?.min(previous.index).checked_sub(1);
-        entries.extend(last.map(|index| log_id(term_of(&previous), index)));
-    }
-    Some(ConflictHint::new(entries))
+fn conflict_hint(answer: &wire::AppendResponse) -> Option<ConflictHint> {
+    let entries: Vec<_> = answer.hint.iter().map(log_id_from_wire).collect();
+    answer.next_index.map(|_| ConflictHint::new(entries))
 }
 
 async fn next_of<S: Stream + Unpin>(input: Option<&mut S>) -> Option<S::Item> {

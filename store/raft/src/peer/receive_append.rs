@@ -124,7 +124,6 @@ fn append_request(message: wire::AppendRequest) -> Result<AppendEntriesRequest, 
     })
 }
 
-/// Never sets `committed`. Leaders of earlier releases count that entry as synced, but an answer vouches only for its request.
 fn response(sequence: u64, answer: Result<AppendResult, Fatal>) -> wire::AppendResponse {
     let mut response = wire::AppendResponse {
         sequence,
@@ -148,7 +147,7 @@ fn response(sequence: u64, answer: Result<AppendResult, Fatal>) -> wire::AppendR
     response
 }
 
-/// Holds an answer back while a sync is overdue. Consensus answers heartbeats without the disk, but leaders of all releases take
+/// Holds an answer back while a sync is overdue. Consensus answers heartbeats without the disk, but leaders take
 /// an answer as the sign that this node could vote and lead.
 async fn while_disk_works(log: Log, response: wire::AppendResponse) -> wire::AppendResponse {
     while log.pending_sync() >= OVERDUE_SYNC {

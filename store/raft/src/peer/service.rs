@@ -140,20 +140,6 @@ impl wire::raft_server::Raft for PeerService {
         }))
     }
 
-    async fn leader_ended(
-        &self,
-        request: Request<wire::LeaderEndedRequest>,
-    ) -> Result<Response<wire::LeaderEndedResponse>, Status> {
-        let vote = request.into_inner().vote;
-        let vote = vote_from_wire(vote).map_err(|error| malformed(&error))?;
-        let last = self.log_check.last();
-        let evidence = self.detector.suspicion.evidence();
-        Ok(Response::new(wire::LeaderEndedResponse {
-            ended: evidence.is_suspected && evidence.vote == Some(vote),
-            last: last.as_ref().map(log_id_to_wire),
-        }))
-    }
-
     async fn forward(
         &self,
         request: Request<Streaming<wire::ForwardBatch>>,

@@ -227,29 +227,6 @@ async fn a_failover_does_not_wait_for_the_lease() {
     cluster.stop().await;
 }
 
-/// A follower applies entries before their sync, and an answer waits only for the entries of its request. Leaders up to 0.2.1
-/// count the entry in `committed` as synced.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_answer_vouches_for_no_entry_beyond_its_request() {
-    let cluster = Cluster::of(2).await;
-    write(cluster.node(1), "applied").await;
-    cluster.all_hold("applied").await;
-    let heartbeat = AppendRequest {
-        vote: Some(Vote {
-            term: cluster.node(1).status().term,
-            node: 1,
-            committed: true,
-        }),
-        ..AppendRequest::default()
-    };
-    let requests = stream::iter([heartbeat]).chain(stream::pending());
-    let answers = client(&cluster, 2).append(requests).await.unwrap();
-    let answer = answers.into_inner().message().await.unwrap().unwrap();
-    assert!(matches!(answer.outcome, Some(Outcome::Matched(_))));
-    assert_eq!(answer.committed, None);
-    cluster.stop().await;
-}
-
 /// A leader without a quorum is quiet for two leases, and openraft would hold back its entries too. A follower that returns
 /// cannot be elected without them, so writes would wait.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
