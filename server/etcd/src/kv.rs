@@ -7,7 +7,6 @@ use holdfast_kernel::{
     access::Caller,
     admission::{Actor, Body, Change},
     api::request::unpack,
-    cluster_version,
     context::deadline,
 };
 use holdfast_proto::{
@@ -99,16 +98,8 @@ impl Kv for KvService {
     ) -> Result<Response<CompactionResponse>, Status> {
         let deadline = deadline::of(request.metadata());
         let caller = Caller::of(&request);
-        // While older nodes are members, a compaction deletes the versions, as it does on them.
-        let raised = cluster_version::require(
-            &self.0.context,
-            cluster_version::ETCD_COMPACTIONS,
-            "this",
-            deadline,
-        )
-        .await;
         let body = Body::Compact(log::Compact {
-            only_for_etcd: raised.is_ok(),
+            only_for_etcd: true,
             revision: u64::try_from(request.into_inner().revision).unwrap_or(0),
         });
         let reply = self.0.propose(caller.author(), body, deadline).await?;

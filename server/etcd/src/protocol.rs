@@ -51,17 +51,18 @@ impl Protocol for Etcd {
     }
 
     /// The caller requires a leader, and this node knows none.
-    fn must_wait(&self, headers: &HeaderMap) -> bool {
+    fn must_wait(&self, _: &Method, _: &Caller, headers: &HeaderMap) -> bool {
         headers.get(NEEDS_LEADER).is_some_and(|it| it == "true") && !self.0.has_leader()
     }
 
     async fn confirm(
         &self,
+        method: &Method,
         caller: &Caller,
-        required: Required,
         headers: &HeaderMap,
     ) -> Result<(), Status> {
-        if self.must_wait(headers) && !self.finds_leader().await {
+        let required = method.required;
+        if self.must_wait(method, caller, headers) && !self.finds_leader().await {
             return Err(error::no_leader());
         }
         if !required.is_of_the_policy() {

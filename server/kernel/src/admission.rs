@@ -42,7 +42,6 @@ pub use self::{
 };
 use crate::{
     access::{Caller, Denied},
-    cluster_version,
     context::NodeContext,
     status::{self, Reason},
 };
@@ -312,18 +311,9 @@ impl NodeContext {
         let mut pause = BACKOFF.pauses();
         let mut is_fresh = false;
         loop {
-            let has_guards = self.read(State::cluster_version) >= cluster_version::GUARDS;
-            if !has_guards && !is_fresh {
-                self.barrier(deadline).await?;
-                is_fresh = true;
-            }
             let (context, reviewed) = (Arc::clone(self), Arc::clone(&write));
             let verdict = tokio::task::spawn_blocking(move || review::review(&context, &reviewed));
-            let Verdict {
-                guard,
-                spares,
-                note,
-            } = match verdict.await.map_err(|_| status::closing())? {
+            let Verdict { guard, note } = match verdict.await.map_err(|_| status::closing())? {
                 Ok(verdict) => verdict,
                 Err(failure) if is_fresh => return Err(failure),
                 Err(_) => {
@@ -332,12 +322,8 @@ impl NodeContext {
                     continue;
                 }
             };
-            if spares && !has_guards {
-                let what = "a deletion that leaves out the records of Holdfast in its range";
-                cluster_version::require(self, cluster_version::GUARDS, what, deadline).await?;
-            }
             let command = log::v1::Command {
-                guard: (has_guards || spares).then(|| guard.into()),
+                guard: Some(guard.into()),
                 note,
                 ..Write::clone(&write).into_command()
             };

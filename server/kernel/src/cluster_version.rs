@@ -1,37 +1,28 @@
-//! Raises the [cluster version](holdfast_core::State::cluster_version), the only gate for what older nodes cannot handle.
+//! The [cluster version](State::cluster_version): every write waits for [`MIN_VERSION`], and the leader raises it.
 
 use std::time::Instant;
 
-use holdfast_core::State;
+use holdfast_core::{COMMANDS_VERSION, State};
 use holdfast_proto::{log::v1 as log, v1};
 use tonic::Status;
 
-use crate::{admission::Body, context::NodeContext, health, status::Reason};
-
-pub use holdfast_model::cluster_version::{
-    ADMISSIONS, APPROVED_ROLLOUTS, CERTIFICATE_OPTIONS, ETCD_COMPACTIONS, GUARDS, MACHINES,
-    NODE_ROOTS, PLANNED_ROTATIONS, STANDBYS,
+use crate::{
+    admission::Body,
+    context::{NodeContext, deadline},
+    health,
+    status::Reason,
 };
 
-/// Refuses `what` unless the cluster has this version, or can be raised to it now.
-pub async fn require(
-    context: &NodeContext,
-    version: u32,
-    what: &str,
-    deadline: Instant,
-) -> Result<(), Status> {
-    if context.read(State::cluster_version) >= version {
-        return Ok(());
-    }
+/// The version of the previous release. Its nodes are the oldest that [get entries](crate::identity::tls::release), so the
+/// commands of this version need no further check.
+pub const MIN_VERSION: u32 = 4;
+
+/// Raises the version as far as the members allow.
+pub async fn raise(context: &NodeContext, deadline: Instant) -> Result<(), Status> {
     context.barrier(deadline).await?;
-    if context.read(State::cluster_version) >= version {
-        return Ok(());
-    }
     let rows = health::status::gather(context).await.members;
-    rows.iter()
-        .try_for_each(|row| check_member(row, version, what))?;
-    // Nodes of version 1 cannot store a version.
-    if version == PLANNED_ROTATIONS {
+    let version = common_version(&rows);
+    if version <= context.read(State::cluster_version) {
         return Ok(());
     }
     let members = rows.iter().filter_map(|row| Some(row.member.as_ref()?.id));
@@ -41,24 +32,26 @@ pub async fn require(
     });
     context.propose_own(body, deadline).await?;
     tracing::info!(version, "the cluster version was raised");
-    context.barrier(deadline).await
+    Ok(())
 }
 
-fn check_member(row: &v1::MemberStatus, version: u32, what: &str) -> Result<(), Status> {
-    let name = row
-        .member
-        .as_ref()
-        .map_or("a member", |member| &member.name);
-    let why = match row.reachable {
-        false => {
-            format!("{name} does not respond, so its version is unknown; start or remove it first")
-        }
-        true if row.commands_version < version => {
-            format!("{name} runs an older version; update every node first")
-        }
-        true => return Ok(()),
-    };
-    Err(Reason::NotPossible.status(format!("{what} needs cluster version {version}, and {why}")))
+/// Waits until the cluster has [`MIN_VERSION`]. That takes a moment after its bootstrap, and after an upgrade of all nodes.
+pub(crate) async fn until_writable(context: &NodeContext, deadline: Instant) -> Result<(), Status> {
+    while context.read(State::cluster_version) < MIN_VERSION {
+        let too_early = Reason::NoQuorum.status(format!(
+            "the cluster does not have version {MIN_VERSION} yet, which needs a majority and a leader of this release; \
+             nothing was changed; start or upgrade the other nodes, and retry"
+        ));
+        deadline::pause(deadline, too_early).await?;
+    }
+    Ok(())
+}
+
+/// A silent member cannot hold back [`MIN_VERSION`], or one that is lost would stop an old cluster for good.
+fn common_version(rows: &[v1::MemberStatus]) -> u32 {
+    let of_members = rows.iter().map(|row| row.commands_version);
+    let oldest = of_members.min().unwrap_or(0);
+    oldest.clamp(MIN_VERSION, COMMANDS_VERSION)
 }
 
 #[cfg(test)]
@@ -66,21 +59,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_member_has_to_respond_and_to_support_the_version() {
-        let check = |reachable, commands_version| {
-            let row = v1::MemberStatus {
-                reachable,
+    fn only_the_newest_version_needs_every_member() {
+        let common = |versions: [u32; 3]| {
+            common_version(&versions.map(|commands_version| v1::MemberStatus {
                 commands_version,
                 ..v1::MemberStatus::default()
-            };
-            check_member(&row, 2, "this").map_err(|status| status.message().to_owned())
+            }))
         };
-        check(true, 2).unwrap();
-        assert!(
-            check(true, 1)
-                .unwrap_err()
-                .contains("update every node first")
-        );
-        assert!(check(false, 2).unwrap_err().contains("does not respond"));
+        let (silent, newest) = (0, COMMANDS_VERSION);
+        assert_eq!(common([newest, newest, newest + 1]), newest);
+        assert_eq!(common([newest, newest, MIN_VERSION]), MIN_VERSION);
+        assert_eq!(common([newest, newest, silent]), MIN_VERSION);
     }
 }

@@ -8,6 +8,7 @@ mod counts;
 mod generation;
 pub mod method;
 pub mod native;
+mod release;
 mod witness;
 
 use std::{
@@ -23,10 +24,7 @@ use tower::{Layer, Service};
 use tracing::{Instrument as _, Span};
 
 use self::{counts::Counts, method::Method};
-use crate::{
-    access::{Caller, Required},
-    context::NodeContext,
-};
+use crate::{access::Caller, context::NodeContext};
 
 type Request = http::Request<Body>;
 type Response = http::Response<Body>;
@@ -49,15 +47,13 @@ pub trait Protocol: Send + Sync + 'static {
     fn refusal(&self, method: &Method, headers: &HeaderMap) -> Option<Status>;
 
     /// Whether a request has to wait for [`Self::confirm`] even if the caller has the rights.
-    fn must_wait(&self, headers: &HeaderMap) -> bool {
-        false
-    }
+    fn must_wait(&self, method: &Method, caller: &Caller, headers: &HeaderMap) -> bool;
 
     /// Decides about a request that cannot pass at once. It refuses a caller only by the newest policy.
     fn confirm(
         &self,
+        method: &Method,
         caller: &Caller,
-        required: Required,
         headers: &HeaderMap,
     ) -> impl Future<Output = Result<(), Status>> + Send;
 
@@ -186,9 +182,9 @@ where
         let mut this = self.take_ready();
         Box::pin(async move {
             let gate = Arc::clone(&this.gate);
-            let confirmed =
-                gate.protocol
-                    .confirm(&call.caller, call.method.required, request.headers());
+            let confirmed = gate
+                .protocol
+                .confirm(call.method, &call.caller, request.headers());
             match confirmed.await {
                 Ok(()) => this.serve(call, request).await,
                 Err(refusal) => Ok(gate.refuse(&call, request, refusal).await),
@@ -293,7 +289,8 @@ impl<P: Protocol> Shared<P> {
                 .meets(required)
                 .is_ok()
         };
-        (!required.is_of_the_policy() || has_right()) && !self.protocol.must_wait(headers)
+        let must_wait = self.protocol.must_wait(call.method, &call.caller, headers);
+        (!required.is_of_the_policy() || has_right()) && !must_wait
     }
 
     /// Records and counts a refusal, and returns the response.

@@ -18,14 +18,10 @@ use holdfast_kernel::{
     access::{Caller, Required},
     admission::Body,
     api::{convert, history::on_blocking_thread, request::unpack},
-    cluster_version,
     context::{NodeContext, deadline},
     status::invalid,
 };
-use holdfast_model::{
-    cluster_version::{ROLE_CHANGES, ROLE_CREATIONS},
-    schema::ConfigSchema,
-};
+use holdfast_model::schema::ConfigSchema;
 use holdfast_proto::{
     KeyRange,
     log::v1::{self as log, identity_change::Change},
@@ -63,19 +59,6 @@ impl AccessService {
         Ok(self.context.header(reply.revision))
     }
 
-    /// Like [`Self::change`], for certificates and tokens.
-    async fn change_identity(
-        &self,
-        caller: &Caller,
-        id: Option<v1::RequestId>,
-        change: Change,
-        deadline: std::time::Instant,
-    ) -> Result<Option<v1::Header>, Status> {
-        cluster_version::require(&self.context, cluster_version::MACHINES, "this", deadline)
-            .await?;
-        self.change(caller, id, body_of(change), deadline).await
-    }
-
     /// Admits or rejects a waiting machine.
     async fn decide(
         &self,
@@ -88,8 +71,6 @@ impl AccessService {
             identity,
             key,
         } = request.into_inner();
-        cluster_version::require(&self.context, cluster_version::ADMISSIONS, "this", deadline)
-            .await?;
         let body = body_of(decision(log::WaitingKey { identity, key }));
         let header = self.change(&caller, request, body, deadline).await?;
         Ok(Response::new(v1::WaitingResponse { header }))
@@ -117,16 +98,7 @@ impl Access for AccessService {
         self.context
             .read(|state| apps::check_role(state, &role))
             .map_err(invalid)?;
-        let mut rules = role.rules().iter();
-        if rules.any(|rule| rule.capabilities().contains(Capability::Create) || rule.has_identity())
-        {
-            let what = "a rule with create or {identity}";
-            cluster_version::require(&self.context, cluster_version::MACHINES, what, deadline)
-                .await?;
-        }
-        // Until all nodes are updated, only the client's own check keeps it from replacing a role.
-        let can_create = cluster_version::require(&self.context, ROLE_CREATIONS, "this", deadline);
-        let body = if request.only_new && can_create.await.is_ok() {
+        let body = if request.only_new {
             Body::RoleCreate(role.to_wire())
         } else {
             Body::RoleSet(role.to_wire())
@@ -145,8 +117,6 @@ impl Access for AccessService {
         let (add, remove) = (request.add, request.remove);
         let change = RoleChange::try_from(log::RoleChange { add, remove }).map_err(invalid)?;
         check_identity_rules(&change.add)?;
-        let what = "a change of single rules";
-        cluster_version::require(&self.context, ROLE_CHANGES, what, deadline).await?;
         let body = Body::RoleChange(change.to_wire());
         let header = self
             .change(&caller, request.request, body, deadline)
@@ -245,7 +215,7 @@ impl Access for AccessService {
             id: request.id,
         });
         let header = self
-            .change_identity(&caller, request.request, change, deadline)
+            .change(&caller, request.request, body_of(change), deadline)
             .await?;
         Ok(Response::new(v1::CertificateRevokeResponse { header }))
     }
@@ -280,7 +250,7 @@ impl Access for AccessService {
         let (request, caller, deadline) = unpack(request);
         let change = Change::TokenRevoke(request.id);
         let header = self
-            .change_identity(&caller, request.request, change, deadline)
+            .change(&caller, request.request, body_of(change), deadline)
             .await?;
         Ok(Response::new(v1::TokenRevokeResponse { header }))
     }

@@ -21,7 +21,7 @@ use holdfast_kernel::{
     keyring::envelopes::{self, OPENS_SOON},
     status::{self, Reason, invalid},
 };
-use holdfast_model::{certificate, cluster_version::SECRET_TYPES};
+use holdfast_model::certificate;
 use holdfast_proto::{
     Key, Revision, Value,
     log::v1::{self as log, reply},
@@ -97,13 +97,11 @@ impl Secrets for SecretsService {
         let plain = request.plain.unwrap_or_default();
         let mut transaction = plain.transaction.unwrap_or_default();
         kv::refuse_sealed(&transaction)?;
-        // Imports and Vault's API keep working during an upgrade.
-        let has_types = self.context.read(State::cluster_version) >= SECRET_TYPES;
         for secret in request.secrets {
             let put = v1::PutOperation {
                 key: secret.key,
                 secret: Some(Value::Bytes(secret.plaintext).into()),
-                secret_type: has_types.then_some(secret.secret_type),
+                secret_type: Some(secret.secret_type),
                 ..v1::PutOperation::default()
             };
             transaction.then.push(step(Kind::Put(put)));

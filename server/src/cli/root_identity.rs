@@ -14,7 +14,6 @@ use holdfast_client::local_node::{self, Answer, RootIdentity};
 use holdfast_core::Role;
 use holdfast_kernel::{
     api::certificates,
-    cluster_version::{self, NODE_ROOTS},
     context::NodeContext,
     dir::files,
     identity::{NodeKey, authority::to_pem},
@@ -92,7 +91,7 @@ async fn answer(context: Arc<NodeContext>, vitals: Arc<dyn Vitals>, stream: Stre
         node: context.name.to_string(),
         waiting: vitals.ready().and_then(|()| check_keys(&context)).err(),
         root: if is_root {
-            issue(&context).await
+            issue(&context)
         } else {
             Err("only root gets an identity from it; use sudo, or --context".to_owned())
         },
@@ -118,16 +117,14 @@ fn check_keys(context: &NodeContext) -> Result<(), String> {
 }
 
 /// Needs no quorum, so that root can see what is wrong.
-async fn issue(context: &NodeContext) -> Result<RootIdentity, String> {
+fn issue(context: &NodeContext) -> Result<RootIdentity, String> {
     if context.own_role() != Some(Role::Voter) {
         return Err(format!(
             "{} is not a voter that holds keys; run kvctl on one that is, or use --context",
             context.name
         ));
     }
-    let (what, deadline) = ("the identity of root", Instant::now() + VERSION_TIMEOUT);
-    let required = cluster_version::require(context, NODE_ROOTS, what, deadline).await;
-    let authority = required.and_then(|()| certificates::held(context));
+    let authority = certificates::held(context);
     let authority = authority.map_err(|status| status.message().to_owned())?;
     let key = NodeKey::generate().map_err(|error| error.to_string())?;
     let certificate = authority
@@ -154,6 +151,5 @@ fn endpoints(context: &NodeContext) -> Vec<String> {
     endpoints
 }
 
-const VERSION_TIMEOUT: Duration = Duration::from_secs(5);
 /// After a failure, most often for lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);

@@ -22,10 +22,7 @@ use holdfast_kernel::{
     keyring::envelopes,
     status::Reason,
 };
-use holdfast_model::{
-    cluster_version::STAGED_SECRETS,
-    record::{Violation, require},
-};
+use holdfast_model::record::{Violation, require};
 use holdfast_proto::{Key, Timestamp, ValueKind};
 use holdfast_seal::Secret;
 use tokio_util::task::TaskTracker;
@@ -75,14 +72,6 @@ fn is_secret(state: &State, key: &[u8]) -> bool {
     state
         .get(key)
         .is_some_and(|entry| entry.value.kind() == ValueKind::Sealed)
-}
-
-fn check_stages_secrets(state: &State) -> Result<(), Violation> {
-    require(state.cluster_version() >= STAGED_SECRETS, || {
-        format!(
-            "secrets in proposals and rollouts need cluster version {STAGED_SECRETS}; update every node first"
-        )
-    })
 }
 
 /// Decrypts a staged secret, which is then encrypted again for its next key.

@@ -13,7 +13,6 @@ use holdfast_kernel::{
     health::Survey,
 };
 use holdfast_model::{
-    cluster_version,
     record::{Record, Violation, require},
     service::{self, FOLDER, Part, Service, ServiceName},
 };
@@ -63,14 +62,6 @@ fn review(review: &mut Review<'_>) -> Result<(), Failure> {
         review.rely_on(KeyRange::single(&key));
         review.rely_on(KeyRange::single(&name.holder_key()));
         let after = read(review.after, &name).map_err(broken(&key))?;
-        let is_supported = review.before.cluster_version() >= cluster_version::MAINTENANCE;
-        require(is_supported || after.state.maintenance.is_none(), || {
-            format!(
-                "maintenance needs cluster version {}; update every node first",
-                cluster_version::MAINTENANCE
-            )
-        })
-        .map_err(broken(&key))?;
         // What an earlier release has stored there can be deleted.
         if let Ok(before) = read(review.before, &name) {
             service::check(&before, &after).map_err(broken(&key))?;

@@ -26,7 +26,6 @@ use holdfast_kernel::{
     tasks::Rounds,
 };
 use holdfast_model::{
-    cluster_version,
     finding::Severity,
     key_life::Version,
     lost_key::KeyId,
@@ -104,11 +103,6 @@ fn review(review: &mut Review<'_>) -> Result<(), Failure> {
         review.rely_on(name.range());
         let key = name.active_key();
         let after = read(review.after, &name).map_err(broken(&key))?;
-        let is_supported = review.before.cluster_version() >= cluster_version::DERIVED_KEYS;
-        require(is_supported || !after.is_derived, || {
-            "older nodes could lose a derived key; update every node first".to_owned()
-        })
-        .map_err(broken(&key))?;
         // What an earlier release has stored there can be deleted.
         if let Ok(before) = read(review.before, &name) {
             before.check_change_to(&after).map_err(broken(&key))?;

@@ -75,15 +75,7 @@ async fn form_cluster(context: &NodeContext, dir: &NodeDir, public_key: Bytes) {
     tracing::info!(cluster = %configuration.cluster_name, "the cluster was formed");
     // Otherwise the leader's task raises it.
     let deadline = Instant::now() + PROPOSAL_TIMEOUT;
-    drop(
-        cluster_version::require(
-            context,
-            holdfast_core::COMMANDS_VERSION,
-            "a new cluster",
-            deadline,
-        )
-        .await,
-    );
+    drop(cluster_version::raise(context, deadline).await);
 }
 
 const POLL_INTERVAL: Duration = Duration::from_millis(25);

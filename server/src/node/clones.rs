@@ -10,13 +10,8 @@ use holdfast_kernel::{
     context::instance::Instance, dir::NodeDir, identity::generation, status::Reason,
 };
 use holdfast_os::net;
-use holdfast_proto::{
-    generation::SignedGeneration,
-    peer::v1::node_client::NodeClient,
-    v1::{self, cluster_client::ClusterClient},
-};
+use holdfast_proto::{generation::SignedGeneration, peer::v1::node_client::NodeClient};
 use tokio::time::{Instant, timeout_at};
-use tonic::Code;
 
 use super::StartError;
 
@@ -132,21 +127,8 @@ async fn ask_while_silent(
 async fn ask(dir: &NodeDir, instance: &Instance, name: &str, address: &str) -> Option<Answer> {
     let channel = instance.connect(name, address)?;
     let request = instance.check_request(dir, true);
-    let other = match NodeClient::new(channel.clone())
-        .check_instance(request)
-        .await
-    {
+    let other = match NodeClient::new(channel).check_instance(request).await {
         Ok(answer) => answer.get_ref().refused.then(|| answer.into_inner().other),
-        // An older version still shows whom it reaches.
-        Err(status) if status.code() == Code::Unimplemented => {
-            let request = v1::StatusRequest { local: false };
-            let status = ClusterClient::new(channel).status(request).await.ok()?;
-            let rows = status.into_inner().members.into_iter();
-            rows.filter(|row| row.reachable)
-                .filter_map(|row| row.member)
-                .find(|member| member.id == dir.configuration().id.0)
-                .map(|member| member.address)
-        }
         Err(status) => {
             let (own, trust) = (instance.generation, instance.tls.trust());
             return match generation::later(status.metadata(), own, trust) {
@@ -160,4 +142,4 @@ async fn ask(dir: &NodeDir, instance: &Instance, name: &str, address: &str) -> O
 
 const SLOW_FAILURE: Duration = Duration::from_secs(1);
 /// How long further answers are awaited after the first.
-const GRACE: Duration = Duration::from_millis(200);
+pub(super) const GRACE: Duration = Duration::from_millis(200);

@@ -11,6 +11,7 @@ mod health;
 mod in_process;
 mod member_file;
 mod metric_help;
+mod older_peers;
 mod own_keys;
 mod runtime;
 mod services;
@@ -116,6 +117,9 @@ pub enum StartError {
     /// Another process runs as this member, or did at an earlier start of this folder.
     #[error("{0}")]
     Cloned(String),
+    /// Another member runs a release from which a cluster cannot be upgraded node by node. The text names both.
+    #[error("{0}")]
+    OlderPeer(String),
     /// The folder of an embedded replica is that of a removed member.
     #[error(
         "this replica was removed from its cluster; to join as a new member, empty its folder and start again"
@@ -202,7 +206,6 @@ impl Node {
         let configuration = dir.configuration().clone();
         dir.check_not_fenced()?;
         let keys = Keys::of(&dir)?;
-        dir.protect_keys()?;
         let tls = dir.tls(std::time::SystemTime::now())?;
         let authority = dir.holds_authority().then(|| dir.authority()).transpose()?;
         let audit_settings = audit::Settings::load(dir.path())?;
@@ -212,7 +215,11 @@ impl Node {
         if let Some(caches) = &caches {
             caches.load_marks().await;
         }
-        let survey = match clones::check(&dir, &instance).await {
+        let checked = tokio::try_join!(
+            clones::check(&dir, &instance),
+            older_peers::check(&dir, &instance)
+        );
+        let survey = match checked.map(|(survey, ())| survey) {
             Ok(survey) if survey.is_removed && if_removed == IfRemoved::Fail => {
                 Err(StartError::Removed)
             }
@@ -222,6 +229,7 @@ impl Node {
             (Err(error), Some(caches)) => return Err(end::naming_marks(error, caches).await),
             (survey, _) => survey?,
         };
+        dir.protect_keys()?;
         let (listener, address) = bind(&configuration.listen).await?;
         let etcd = match &configuration.etcd {
             Some(listen) => Some(bind(listen).await?),

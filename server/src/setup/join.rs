@@ -159,7 +159,11 @@ fn join_cluster(
         if !answer.generation.is_empty() {
             write_generation(&unfinished.data()?, &answer.generation)?;
         }
-        Ok(unfinished.finish(configuration, &certificates)?)
+        let dir = unfinished.finish(configuration, &certificates)?;
+        // The first start asks them for their release.
+        let members = answer.members.into_iter();
+        dir.remember_members(&members.map(|it| (it.name, it.address)).collect())?;
+        Ok(dir)
     })
 }
 

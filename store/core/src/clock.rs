@@ -15,6 +15,7 @@ use crate::{
     State,
     hash::RowBuffer,
     reply::{Cause, Refusal},
+    version,
 };
 
 /// Cluster time.
@@ -77,7 +78,7 @@ impl State {
     /// Processes the timestamp of a command.
     pub(crate) fn advance_time(&mut self, at: Timestamp) {
         let passed = at.millis_since(self.clock.now);
-        if passed > CLOCK_APART_MS && self.version >= JUMPS_VERSION {
+        if passed > CLOCK_APART_MS && version::records_time_jumps(self.version) {
             self.clock.jump(at, self.revision);
         }
         self.clock.now = self.clock.now.max(at);
@@ -86,7 +87,7 @@ impl State {
 
     /// Sets cluster time back. Whatever has ended stays so.
     pub(crate) fn correct_time(&mut self, to: Timestamp) -> Result<(), Refusal> {
-        if self.version < JUMPS_VERSION {
+        if !version::records_time_jumps(self.version) {
             return Err(Cause::TimeNeedsVersion.into());
         }
         if self.clock.now.millis_since(to) <= CLOCK_APART_MS {
@@ -172,8 +173,6 @@ const MAX_STEP_MS: u64 = 10_000;
 /// How long the cluster runs with a new time before that time deletes anything, in ms of `steady`.
 const SETTLING_MS: u64 = 6 * 60 * 60 * 1_000;
 const MAX_JUMPS: usize = 16;
-/// The cluster version from which jumps are recorded.
-const JUMPS_VERSION: u32 = 3;
 
 #[cfg(test)]
 mod tests {

@@ -16,6 +16,7 @@ use crate::{
     member::{Member, Role},
     recent::RecentChanges,
     token::Tokens,
+    version,
 };
 
 /// The only member of a recovered cluster.
@@ -80,7 +81,7 @@ impl State {
 
     /// Skips the versions that were used before all nodes returned to an older state.
     pub(crate) fn accept_revert(&mut self, stamp: &Stamp) {
-        if self.version >= SKIPS_VERSION {
+        if version::skips_folder_versions(self.version) {
             let versions = &self.folder_versions;
             self.folder_versions = versions.skipped(self.revision, stamp.revision.get(), stamp.at);
         }
@@ -115,8 +116,6 @@ impl State {
 }
 
 const MEMBER_ID_GAP: u64 = 100;
-/// The cluster version from which versions of folders skip ahead.
-const SKIPS_VERSION: u32 = 3;
 /// 100,000 a second. Such revisions stay exact in JSON until the year 4800.
 const REVISIONS_PER_MS: u64 = 100;
 

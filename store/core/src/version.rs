@@ -16,7 +16,8 @@ use crate::{
 /// | 2 | the stored version, [guards](crate::Guard), compaction only for etcd clients, rollouts of proposals, options of certificates, standbys, recoveries, enrolment, certificates of identities, `create` and `{identity}` in rules, higher limits for identities and reports, the deletion of a key whose current secret is destroyed |
 /// | 3 | the reserve of a full store, limits for the keys of one command or lease, maintenance of services, corrections of the cluster's time, types of secrets, secrets in proposals and rollouts, skips of the versions of folders, sign-ins, waiting and replaced machines |
 /// | 4 | the creation of a role that must be new |
-pub const COMMANDS_VERSION: u32 = 4;
+/// | 5 | the rules of release 0.3.0 |
+pub const COMMANDS_VERSION: u32 = 5;
 
 impl State {
     /// The [`COMMANDS_VERSION`] that every member has, and that a node needs to join.
@@ -41,4 +42,26 @@ impl State {
         self.version = self.version.max(version);
         Ok(())
     }
+}
+
+// A log is replayed with the rules of the version that was stored at each entry, so none of these may ever change.
+
+/// Whether a key is deleted when its current secret is destroyed.
+pub(crate) fn destruction_deletes_key(version: u32) -> bool {
+    version >= 2
+}
+
+/// Whether jumps of the cluster's time are recorded, and can be corrected.
+pub(crate) fn records_time_jumps(version: u32) -> bool {
+    version >= 3
+}
+
+/// Whether the versions of folders skip ahead after a revert.
+pub(crate) fn skips_folder_versions(version: u32) -> bool {
+    version >= 3
+}
+
+/// Whether machines wait for their admission, and letter case does not distinguish their names.
+pub(crate) fn has_waiting_machines(version: u32) -> bool {
+    version >= 3
 }

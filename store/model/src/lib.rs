@@ -25,7 +25,8 @@
 //! * **A record acts only within the prefix that its key names.**
 //! * **A key is a record only if its value is one.** Other keys in the same folders belong to users.
 //! * **A record of a newer format is refused by name**, never read in part.
-//! * **Released clients write records with plain puts**, and drop fields that they do not know. A rule must accept that.
+//! * **Clients write records with plain puts.** Those of the previous release drop the fields that they do not know, and a rule
+//!   must accept that.
 //!
 //! Not here: a client, a node, the clock, and the rights of an author, which the server's `admission` checks.
 

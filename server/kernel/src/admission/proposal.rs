@@ -15,6 +15,7 @@ use tonic::Status;
 
 use crate::{
     access::Denied,
+    cluster_version,
     context::NodeContext,
     status::{self, Reason},
 };
@@ -45,7 +46,7 @@ bodies! {
     Compact, SetRetention, LeaseGrant, LeaseRevoke, LeaseExpire, TokenCreate,
     MemberAdmit, MemberUpdate, MemberRemove, ClusterInit, ClusterVersion, AuthorityWanted,
     AuthorityBegin, AuthorityTaken, AuthorityRetire, Tick, TimeCorrect, RoleChange, RoleRemove, GrantChange,
-    IdentityIssued, IdentityRevoke, IdentityChange, NodeKeySet, RecoverySet, RecoveryVerified, EpochBegin,
+    IdentityRevoke, IdentityChange, NodeKeySet, RecoverySet, RecoveryVerified, EpochBegin,
     EpochWrap, Rewrap, AuditAnchor, FleetReports, FleetForget
 }
 
@@ -119,6 +120,7 @@ impl NodeContext {
         let bytes = Bytes::from(command.encode_to_vec());
         check_size(bytes.len())?;
         let founds = matches!(command.body, Some(Wire::ClusterInit(_)));
+        let raises_version = matches!(command.body, Some(Wire::ClusterVersion(_)));
         // The commands of nodes go on, because they let the majority join.
         if let Err(why) = self.check_majority_has_joined()
             && !command.author.starts_with("node/")
@@ -128,6 +130,9 @@ impl NodeContext {
         parse(command)?;
         if !founds {
             self.founded()?;
+        }
+        if !founds && !raises_version {
+            cluster_version::until_writable(self, deadline).await?;
         }
         #[expect(clippy::disallowed_methods, reason = "this is the one place")]
         let proposed = self.replica.propose(bytes, deadline.into());

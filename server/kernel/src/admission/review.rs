@@ -46,8 +46,6 @@ pub struct Objection {
 /// How a write that has passed is proposed.
 pub(super) struct Verdict {
     pub(super) guard: Guard,
-    /// Whether the guard keeps records from being deleted.
-    pub(super) spares: bool,
     pub(super) note: String,
 }
 
@@ -127,7 +125,6 @@ pub(super) fn review(context: &NodeContext, write: &Write) -> Result<Verdict, Fa
         };
         let relied_on = outermost(std::mem::take(&mut review.relied_on));
         Ok(Verdict {
-            spares: !spared.is_empty(),
             guard: Guard::new(review.before, relied_on, spared),
             note,
         })

@@ -6,7 +6,7 @@
 use std::{sync::Arc, time::Instant};
 
 use holdfast_core::{Reply, State};
-use holdfast_model::{cluster_version::SECRET_TYPES, secret};
+use holdfast_model::secret;
 use holdfast_proto::{Key, Value, ValueKind, limits, v1};
 use holdfast_seal::{SecretBytes, SecretType, envelope};
 use tonic::Status;
@@ -14,7 +14,6 @@ use tonic::Status;
 use super::{Change, Failure, Write, values};
 use crate::{
     api::convert,
-    cluster_version,
     context::{NodeContext, deadline::pause},
     keyring::{
         Keys,
@@ -30,9 +29,6 @@ impl NodeContext {
         write: Write,
         deadline: Instant,
     ) -> Result<(Reply, u64), Failure> {
-        if values::puts(&write.change).any(|put| put.secret_type() != v1::SecretType::Untyped) {
-            cluster_version::require(self, SECRET_TYPES, "the type of a secret", deadline).await?;
-        }
         let opens_by = deadline.min(Instant::now() + OPENS_SOON);
         let mut is_fresh = false;
         loop {
@@ -120,6 +116,5 @@ fn inherited_type(keys: &Keys, state: &State, key: &Key, plaintext: &[u8]) -> Op
         return Some(secret::inherited_type(plaintext, present.secret_type()));
     }
     let inherited = secret::inherited_type(plaintext, secret::type_of(kind));
-    (state.cluster_version() >= SECRET_TYPES && secret::fits(plaintext, inherited))
-        .then_some(inherited)
+    secret::fits(plaintext, inherited).then_some(inherited)
 }

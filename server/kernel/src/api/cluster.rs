@@ -26,7 +26,6 @@ use crate::{
     access::{Caller, Permit, Required},
     admission::Body,
     api::request::unpack,
-    cluster_version,
     context::{
         NodeContext, deadline,
         leader::{Leader, at_leader},
@@ -181,7 +180,6 @@ impl Cluster for ClusterService {
         let author = caller.author().to_string();
         let context = &self.context;
         let id = NodeId(request.id);
-        cluster_version::require(context, cluster_version::STANDBYS, "a standby", deadline).await?;
         context.barrier(deadline).await?;
         removal::release_vote(context, id, deadline).await?;
         let body = Body::MemberUpdate(log::MemberUpdate {

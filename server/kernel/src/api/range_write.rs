@@ -10,7 +10,7 @@
 use std::{sync::Arc, time::Instant};
 
 use holdfast_core::State;
-use holdfast_model::{cluster_version::SECRET_TYPES, secret};
+use holdfast_model::secret;
 use holdfast_proto::{
     Key, KeyRange, Value, ValueKind, limits,
     log::v1::reply,
@@ -157,14 +157,9 @@ pub fn is_secret(state: &State, key: &Key) -> bool {
 }
 
 /// A plain value as the secret that takes its place.
-pub fn as_secret(state: &State, value: &Value) -> SecretBytes {
+pub fn as_secret(value: &Value) -> SecretBytes {
     let secret = secret::from_value(value);
-    let secret_type = if state.cluster_version() >= SECRET_TYPES {
-        secret.secret_type()
-    } else {
-        SecretType::Untyped
-    };
-    SecretBytes::new(secret.expose().to_vec()).with_type(secret_type)
+    SecretBytes::new(secret.expose().to_vec()).with_type(secret.secret_type())
 }
 
 /// The put of a plain value, also in place of a secret.

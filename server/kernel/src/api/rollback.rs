@@ -229,7 +229,7 @@ fn again(
 ) -> Result<v1::PutOperation, Status> {
     let plaintext = match history::value_at(context.replica.store(), &then.value)? {
         Value::Sealed(payload) => open(context, state, then, &payload)?,
-        value if !replaces_secrets && is_secret(state, &then.key) => as_secret(state, &value),
+        value if !replaces_secrets && is_secret(state, &then.key) => as_secret(&value),
         value => return Ok(plain_put(&then.key, value)),
     };
     envelopes::seal(&context.keys, state, &then.key, &plaintext)

@@ -53,16 +53,12 @@ impl Entry {
         self
     }
 
-    /// The act for keys of a folder with their revisions. With `may_combine`, in as few records as hold them.
-    pub fn for_keys(self, folder: &[u8], keys: &[(Key, u64)], may_combine: bool) -> Vec<Self> {
+    /// The act for keys of a folder with their revisions, in as few records as hold them.
+    pub fn for_keys(self, folder: &[u8], keys: &[(Key, u64)]) -> Vec<Self> {
         let name = |key: &Key| key.to_bytes().slice(folder.len()..);
         let longest = keys.iter().map(|(key, _)| name(key).len()).max();
         let fitting = KEYS_BYTES / (longest.unwrap_or(0) + KEY_OVERHEAD);
-        let chunks = keys.chunks(if may_combine {
-            fitting.min(MAX_KEYS)
-        } else {
-            1
-        });
+        let chunks = keys.chunks(fitting.min(MAX_KEYS));
         let entry = |keys: &[(Key, u64)]| {
             if let [(key, revision)] = keys {
                 return self.clone().target(key.to_bytes()).revision(*revision);
@@ -207,13 +203,14 @@ mod tests {
             let keys: Vec<_> = (0..500)
                 .map(|number| (key(number), u64::MAX - number))
                 .collect();
-            let stored = |may_combine| -> Vec<_> {
-                let entries = Entry::by("client/a", "act").for_keys(b"a/", &keys, may_combine);
+            let stored = |keys: &[(Key, u64)]| -> Vec<_> {
+                let entries = Entry::by("client/a", "act").for_keys(b"a/", keys);
                 entries.into_iter().map(|it| it.into_record(1)).collect()
             };
-            assert_eq!(stored(true).len(), records);
-            assert!(stored(true).iter().all(|it| it.encoded_len() <= KEYS_BYTES));
-            assert!(stored(true).into_iter().flat_map(expand).eq(stored(false)));
+            let (combined, single) = (stored(&keys), keys.chunks(1).flat_map(stored));
+            assert_eq!(combined.len(), records);
+            assert!(combined.iter().all(|it| it.encoded_len() <= KEYS_BYTES));
+            assert!(combined.into_iter().flat_map(expand).eq(single));
         }
     }
 }

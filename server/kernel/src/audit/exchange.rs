@@ -35,7 +35,7 @@ pub(crate) async fn pull(
     let mut parts = open(context, source, request).await?;
     let patience = if follow { Duration::MAX } else { PART_TIMEOUT };
     while let Some(part) = next_part(&mut parts, patience).await? {
-        let (copy, now_ms) = (context.audit.copy(member), context.audit_expiry_ms());
+        let (copy, now_ms) = (context.audit.copy(member), context.settled_ms());
         let appended = blocking(move || Ok(copy.append(&part, now_ms))).await?;
         context.audit.risks.lock().copy = match &appended {
             Err(error) if error.kind() != io::ErrorKind::InvalidData => {
@@ -159,7 +159,6 @@ pub(crate) async fn best(
 /// Describes what a copy lacks whose original cannot be read.
 pub(crate) fn unknown_after(copy: &Log, failure: &Status) -> String {
     let why = match failure.code() {
-        tonic::Code::Unimplemented => "it runs an older version",
         tonic::Code::Internal if Reason::Internal.is_of(failure) => failure.message(),
         _ => "it does not respond",
     };
@@ -181,7 +180,7 @@ pub(crate) fn is_kept(context: &NodeContext, state: &State, member: NodeId) -> b
         || !context
             .audit
             .retention()
-            .is_over(last, context.audit_expiry_ms())
+            .is_over(last, context.settled_ms())
 }
 
 pub(crate) async fn blocking<R: Send + 'static>(

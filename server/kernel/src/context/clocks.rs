@@ -6,7 +6,6 @@ use std::{
 };
 
 use holdfast_core::State;
-use holdfast_model::cluster_version::TIME_CORRECTIONS;
 use holdfast_proto::limits::CLOCK_APART_MS;
 use holdfast_raft::Clock;
 use parking_lot::Mutex;
@@ -114,15 +113,6 @@ impl NodeContext {
     /// Like [`NodeContext::settled_ms`].
     pub fn settled_time(&self) -> SystemTime {
         system_time(self.settled_ms())
-    }
-
-    /// The time by which audit records expire. None does while the cluster records no jumps.
-    pub(crate) fn audit_expiry_ms(&self) -> u64 {
-        if self.read(State::cluster_version) >= TIME_CORRECTIONS {
-            self.settled_ms()
-        } else {
-            0
-        }
     }
 }
 

@@ -13,7 +13,7 @@ use holdfast_raft::{Dial as _, PeerNode, Purpose};
 use tonic::{Request, Status, transport::Channel};
 
 use crate::{
-    identity::tls::{PeerAddresses, PeerDialer},
+    identity::tls::{PeerAddresses, PeerDialer, release::PeerReleases},
     status::Reason,
 };
 
@@ -30,6 +30,10 @@ impl Peers {
     /// Where nodes that moved were announced.
     pub fn addresses(&self) -> &PeerAddresses {
         self.dial.addresses()
+    }
+
+    pub(crate) fn releases(&self) -> &PeerReleases {
+        self.dial.releases()
     }
 
     /// Returns a client for `peer`. It connects on first use.

@@ -12,10 +12,7 @@ impl NodeDir {
         toml::from_str(&text).unwrap_or_default()
     }
 
-    pub(crate) fn remember_members(
-        &self,
-        members: &BTreeMap<String, String>,
-    ) -> Result<(), DirError> {
+    pub fn remember_members(&self, members: &BTreeMap<String, String>) -> Result<(), DirError> {
         let text = toml::to_string(members).expect("names and addresses are TOML");
         files::write_atomically(
             &self.data().join(MEMBERS),

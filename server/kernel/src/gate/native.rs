@@ -8,7 +8,7 @@ use http::HeaderMap;
 use tonic::Status;
 use tracing::Span;
 
-use super::{POLICY_TIMEOUT, Protocol, generation, method::Method, witness};
+use super::{POLICY_TIMEOUT, Protocol, generation, method::Method, release, witness};
 use crate::{
     access::{Caller, Required},
     context::NodeContext,
@@ -67,15 +67,24 @@ impl Protocol for Native {
         (context.is_witness && !method.is_served_by_witness).then(|| witness::refusal(context))
     }
 
+    fn must_wait(&self, method: &Method, caller: &Caller, headers: &HeaderMap) -> bool {
+        method.name == RAFT.name && release::unchecked(&self.0, caller, headers).is_some()
+    }
+
     async fn confirm(
         &self,
+        method: &Method,
         caller: &Caller,
-        required: Required,
-        _: &HeaderMap,
+        headers: &HeaderMap,
     ) -> Result<(), Status> {
+        if let Some(name) = release::unchecked(&self.0, caller, headers)
+            && method.name == RAFT.name
+        {
+            return release::check(&self.0, name).await;
+        }
         let deadline = Instant::now() + POLICY_TIMEOUT;
         self.0
-            .permit(caller, deadline, |_, permit| permit.meets(required))
+            .permit(caller, deadline, |_, permit| permit.meets(method.required))
             .await
     }
 

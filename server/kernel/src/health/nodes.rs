@@ -194,7 +194,13 @@ fn reported(name: &str, row: &v1::MemberStatus) -> Vec<Finding> {
     };
     let report = row.report.clone().unwrap_or_default();
     if !row.reachable {
-        add("node-down", Warning, &row.problem, on(name, RESTART));
+        // Such a node has a version only if it was refused for it.
+        let solution = if row.version.is_empty() {
+            RESTART
+        } else {
+            UPGRADE
+        };
+        add("node-down", Warning, &row.problem, on(name, solution));
     } else if row.problem != report.clock_problem {
         add("node-failed", Critical, &row.problem, on(name, LOG));
     }
@@ -309,22 +315,11 @@ fn disk(name: &str, report: &v1::NodeReport) -> Vec<Finding> {
 
 fn versions(status: &v1::StatusResponse) -> Option<Finding> {
     let reachable = || rows(status).filter(|(_, row)| row.reachable);
-    // Builds can differ although their version numbers are equal.
-    let lacks = |row: &v1::MemberStatus| match &row.report {
-        None => " (sends no alerts)",
-        Some(report) if report.instance == 0 => " (notices no reverts or clones)",
-        Some(_) if row.commands_version == 2 => " (lacks cluster version 3)",
-        Some(_) if row.commands_version == 3 => " (lacks cluster version 4)",
-        Some(_) => "",
-    };
-    let builds: BTreeSet<_> = reachable()
-        .map(|(_, row)| (&row.version, row.commands_version, lacks(row)))
-        .collect();
+    let builds: BTreeSet<_> = reachable().map(|(_, row)| &row.version).collect();
     if builds.len() < 2 {
         return None;
     }
-    let each =
-        reachable().map(|(member, row)| format!("{} {}{}", member.name, row.version, lacks(row)));
+    let each = reachable().map(|(member, row)| format!("{} {}", member.name, row.version));
     Some(Finding::new(
         "mixed-versions",
         Warning,
@@ -333,7 +328,7 @@ fn versions(status: &v1::StatusResponse) -> Option<Finding> {
             "the nodes run different versions: {}",
             each.collect::<Vec<_>>().join(", ")
         ),
-        on("each older node", "apt install ./holdfast_*.deb"),
+        on("each older node", UPGRADE),
     ))
 }
 
@@ -342,6 +337,7 @@ pub(super) fn on(nodes: &str, command: &str) -> String {
     format!("{command} # on {nodes}")
 }
 
+const UPGRADE: &str = "apt install ./holdfast_*.deb";
 const SPACE: &str = "df -h";
 /// Report a member that has made no progress for this time, although it is behind.
 const MAX_STALL_SECONDS: u64 = 10;

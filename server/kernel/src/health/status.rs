@@ -349,10 +349,14 @@ fn peer_row(
     let leader = replica.leader == Some(NodeId(member.id));
     let row = status.and_then(|status| status.members.into_iter().next());
     let Some(mut row) = row else {
+        let (version, problem) = match context.peers.releases().refused(&member.name) {
+            Some(release) => (release.to_string(), format!("it {}", release.objection())),
+            None => (String::new(), NO_ANSWER.to_owned()),
+        };
         return v1::MemberStatus {
             leader,
-            problem: "it does not answer; is it running, and can this node reach its address?"
-                .to_owned(),
+            version,
+            problem,
             member: Some(as_it_votes(member, replica)),
             ..v1::MemberStatus::default()
         };
@@ -433,5 +437,6 @@ fn limits_of(state: &State) -> Vec<v1::Limit> {
     ]
 }
 
+const NO_ANSWER: &str = "it does not answer; is it running, and can this node reach its address?";
 /// A peer that needs longer, apart from round trips, counts as unreachable.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(1_200);

@@ -92,8 +92,6 @@ fn each_problem_of_a_node_has_its_own_id() {
     assert_eq!(one(|row| row.keyring_problem.push('x')), ["keyring-closed"]);
     assert_eq!(one(|row| row.backup_problem.push('x')), ["backup-failed"]);
     assert_eq!(one(|row| row.version.push('2')), ["mixed-versions"]);
-    assert_eq!(one(|row| row.report = None), ["mixed-versions"]);
-    assert_eq!(one(|row| report(row).instance = 7), ["mixed-versions"]);
     assert_eq!(one(|row| report(row).sync_ms = 100), ["disk-slow"]);
     assert_eq!(
         one(|row| report(row).disk_free_bytes = 4 << 30),

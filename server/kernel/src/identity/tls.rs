@@ -15,6 +15,7 @@ mod client;
 pub mod dial;
 pub mod listen;
 mod own;
+pub mod release;
 #[doc(hidden)]
 pub mod signature;
 pub mod trust;
@@ -207,7 +208,7 @@ impl NodeTls {
 
     /// Returns the TLS configuration for the port that serves clients and peers.
     pub fn server_config(&self) -> Arc<ServerConfig> {
-        self.server_config_for(&[&rustls::version::TLS13], &[HTTP2])
+        self.server_config_for(&[&rustls::version::TLS13], &[release::PROTOCOL, HTTP2])
     }
 
     /// For the etcd port, whose older clients need TLS 1.2 or HTTP/1.1. rustls has only AEAD suites with forward secrecy.

@@ -14,7 +14,6 @@ use std::{
 use futures::future::join_all;
 use holdfast_proto::{log::v1 as log, peer::v1 as peer, v1};
 use holdfast_raft::PeerNode;
-use tonic::Code;
 
 use crate::{
     admission::Body,
@@ -144,14 +143,8 @@ async fn announce(context: &NodeContext, dir: &NodeDir) {
 async fn is_only_instance(context: &NodeContext, dir: &NodeDir, node: &PeerNode) -> Option<bool> {
     let mut client = context.peers.client(node).ok()?;
     let request = request_within(context.instance.check_request(dir, false), TIMEOUT);
-    let answer = match tokio::time::timeout(TIMEOUT, client.check_instance(request))
-        .await
-        .ok()?
-    {
-        Ok(answer) => answer.into_inner(),
-        // Older versions cannot tell instances apart.
-        Err(status) => return (status.code() == Code::Unimplemented).then_some(true),
-    };
+    let answer = tokio::time::timeout(TIMEOUT, client.check_instance(request)).await;
+    let answer = answer.ok()?.ok()?.into_inner();
     if answer.refused && context.fence.raise(&dir.mark_cloned(&answer.other)) {
         context.replica.shutdown().await;
         context.instance.refused.cancel();
@@ -182,7 +175,7 @@ async fn exchange_with(context: &NodeContext, node: &PeerNode, advertise: &str) 
     let request = request_within(peer::ExchangeAddressesRequest { address }, TIMEOUT);
     let answer = tokio::time::timeout(TIMEOUT, client.exchange_addresses(request)).await;
     let Ok(Ok(answer)) = answer else {
-        // It is down, moved, or older than this exchange. Its own announcement will come.
+        // It is down or has moved. Its own announcement will come.
         return;
     };
     for known in answer.into_inner().known {

@@ -48,7 +48,7 @@ async fn copy(context: Arc<NodeContext>, member: NodeId) {
             if is_kept {
                 exchange::pull_from_others(&context, member).await;
             }
-            let (copy, now_ms) = (context.audit.copy(member), context.audit_expiry_ms());
+            let (copy, now_ms) = (context.audit.copy(member), context.settled_ms());
             drop(tokio::task::spawn_blocking(move || copy.expire(!is_kept, now_ms)).await);
         }
         tokio::time::sleep(if is_present {
@@ -85,9 +85,7 @@ async fn scrub(context: &Arc<NodeContext>) {
                 segments
                     .take_while(|_| !node.closing.is_cancelled())
                     .for_each(drop);
-                node.audit
-                    .copy(member)
-                    .expire(false, node.audit_expiry_ms())
+                node.audit.copy(member).expire(false, node.settled_ms())
             });
             drop(reading.await);
         }

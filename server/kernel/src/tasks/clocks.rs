@@ -13,7 +13,6 @@ use std::{
 };
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
-use holdfast_model::cluster_version::TIME_CORRECTIONS;
 use holdfast_proto::{limits::CLOCK_APART_MS, log::v1 as log, peer::v1 as peer};
 use holdfast_raft::PeerNode;
 
@@ -37,7 +36,7 @@ pub(crate) async fn run(context: Arc<NodeContext>) {
             Verdict::Agrees => correct(&context, &mut behind_since).await,
             _ => behind_since = None,
         }
-        context.audit.expire_by(context.audit_expiry_ms());
+        context.audit.expire_by(context.settled_ms());
         // After a start, peers may not respond yet: retry soon.
         pause = match verdict {
             Verdict::Unknown => (pause * 2).min(INTERVAL),
@@ -61,9 +60,7 @@ async fn correct(context: &NodeContext, behind_since: &mut Option<Instant>) {
     }
     let has_lasted = behind_since.get_or_insert_with(Instant::now).elapsed() >= CORRECTION_DELAY;
     let undoes_jump = to_ms + CLOCK_APART_MS >= state.settled_time().as_millis();
-    let may_correct =
-        context.leadership().is_self_ready && state.cluster_version() >= TIME_CORRECTIONS;
-    if may_correct && (has_lasted || undoes_jump) {
+    if context.leadership().is_self_ready && (has_lasted || undoes_jump) {
         let body = Body::TimeCorrect(log::TimeCorrect { to_ms });
         let deadline = Instant::now() + INTERVAL;
         match context.propose_own(body, deadline).await {

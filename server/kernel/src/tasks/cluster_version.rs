@@ -7,27 +7,20 @@ use std::{
 
 use holdfast_core::{COMMANDS_VERSION, State};
 
-use crate::{
-    cluster_version::{GUARDS, require},
-    context::NodeContext,
-};
+use crate::{cluster_version::raise, context::NodeContext};
 
-/// The leader raises the version as soon as every member supports it. Then this task ends.
+/// The leader raises the version as far as the members allow. At the newest version, this task ends.
 pub(crate) async fn run(context: Arc<NodeContext>) {
     let mut ticks = super::ticks(POLL_INTERVAL);
     let raising = async {
         while context.read(State::cluster_version) < COMMANDS_VERSION {
             if !context.leadership().is_self_ready || context.founded().is_err() {
-                // The first writes of a new cluster are to have its newest features.
+                // The first writes may be waiting.
                 tokio::time::sleep(START_INTERVAL).await;
                 continue;
             }
-            // Members of several releases may have a version in common that is not the newest.
-            for version in (GUARDS..=COMMANDS_VERSION).rev() {
-                let deadline = Instant::now() + TIMEOUT;
-                if let Err(status) = require(&context, version, "raising it", deadline).await {
-                    tracing::debug!(why = status.message(), "the cluster version stays");
-                }
+            if let Err(status) = raise(&context, Instant::now() + TIMEOUT).await {
+                tracing::debug!(why = status.message(), "the cluster version stays");
             }
             ticks.tick().await;
         }

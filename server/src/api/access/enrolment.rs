@@ -11,7 +11,6 @@ use holdfast_kernel::{
     access::Caller,
     api::certificates,
     audit::{Entry, Who, action},
-    cluster_version::{self, ADMISSIONS, MACHINES},
     context::NodeContext,
     identity::{CaPin, PublicKey, public_key_of},
     status::{self, Reason, invalid},
@@ -82,12 +81,6 @@ pub(super) async fn create_token(
     }
     check_name_pattern(&wanted.name).map_err(invalid)?;
     let validity = issue::validity(wanted.validity_ms)?;
-    let (version, what) = if wanted.sign_in || wanted.replace {
-        (ADMISSIONS, "this kind of token")
-    } else {
-        (MACHINES, "a token for clients")
-    };
-    cluster_version::require(context, version, what, deadline).await?;
     context.barrier(deadline).await?;
     context.read(check_ca_is_safe)?;
     // During a rotation it must work before and after the old CA is retired.
@@ -157,9 +150,7 @@ impl Attempt<'_> {
     async fn enroll(&self, asked: &str) -> Result<v1::EnrollResponse, Status> {
         let (identity, answer) = self
             .check(|state, now| {
-                let spelling =
-                    (state.cluster_version() >= ADMISSIONS).then(|| state.access().spelling(asked));
-                let identity = spelling.flatten().unwrap_or(asked);
+                let identity = state.access().spelling(asked).unwrap_or(asked);
                 Ok((identity.to_owned(), self.answer(state, identity, now)?))
             })
             .await?;
@@ -265,7 +256,7 @@ impl Attempt<'_> {
                 && !known.is_from_sign_in()
         });
         let shown = access.tokens().find(|one| one.id == token && !one.sign_in);
-        match shown.filter(|_| is_reinstalled && version >= ADMISSIONS) {
+        match shown.filter(|_| is_reinstalled) {
             Some(token) if token.revoked_at_ms != 0 => {
                 Ok(Answer::Refused(machine(token, Vec::new()), refusal))
             }

@@ -8,7 +8,6 @@ use holdfast_kernel::{
     access::Caller,
     admission::Body,
     api::certificates,
-    cluster_version::{self, MACHINES},
     context::NodeContext,
     identity::{CertificateAuthority, PublicKey, authority::LIFETIME, is_client_name},
     status::invalid,
@@ -39,9 +38,6 @@ pub(super) async fn issue(
     context.read(|state| super::sign_in::check_not_a_person(state, &identity))?;
     let validity = validity(request.validity_ms)?;
     let public_key = PublicKey::from_request(&request.certificate_request).map_err(invalid)?;
-    if renewal != v1::Renewal::Unspecified {
-        cluster_version::require(context, MACHINES, "a choice about renewals", deadline).await?;
-    }
     let authority = certificates::held(context)?;
     let signed = Signed::new(
         context,
@@ -52,18 +48,11 @@ pub(super) async fn issue(
         renewal,
     )?;
     let expires_at_ms = signed.listed.expires_at_ms;
-    let body = if context.read(State::cluster_version) >= MACHINES {
-        body_of(Change::Certify(log::Certify {
-            identity,
-            certificate: Some(signed.listed),
-            ..log::Certify::default()
-        }))
-    } else {
-        Body::IdentityIssued(log::IdentityIssued {
-            identity,
-            expires_at_ms,
-        })
-    };
+    let body = body_of(Change::Certify(log::Certify {
+        identity,
+        certificate: Some(signed.listed),
+        ..log::Certify::default()
+    }));
     Ok(v1::IdentityIssueResponse {
         header: service
             .change(caller, request.request, body, deadline)

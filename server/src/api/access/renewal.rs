@@ -13,7 +13,6 @@ use holdfast_kernel::{
     access::{Caller, Denied},
     api::certificates,
     audit::{Entry, action},
-    cluster_version::{self, ADMISSIONS, MACHINES},
     context::NodeContext,
     gate::ca_rotation,
     identity::{PublicKey, authority::CLOCK_TOLERANCE, tls::CertificateStatus},
@@ -44,7 +43,6 @@ pub(super) async fn renew(
             "only its own node issues certificates to {identity}; nothing was renewed; run `kvctl` there"
         )));
     }
-    cluster_version::require(context, MACHINES, "a renewal", deadline).await?;
     context.barrier(deadline).await?;
     let (state, now_ms) = (context.replica.store().view(), context.replica.now_ms());
     let rights = state.access().rights_with(identity, shown);
@@ -83,7 +81,6 @@ pub(super) async fn renew(
     if is_renewable
         && now_ms.saturating_sub(before.expires_at_ms) > limits::RENEWAL_GRACE_MS
         && (is_listed || known.is_none_or(|known| known.certificates.is_empty()))
-        && state.cluster_version() >= ADMISSIONS
     {
         let machine = v1::WaitingMachine {
             identity: identity.clone(),

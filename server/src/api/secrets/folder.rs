@@ -12,10 +12,7 @@ use holdfast_kernel::{
     context::NodeContext,
     status::invalid,
 };
-use holdfast_model::{
-    cluster_version::AUDITED_FOLDERS,
-    layer::{Layer, split_name},
-};
+use holdfast_model::layer::{Layer, split_name};
 use holdfast_proto::{Key, KeyRange, limits, revert::version_digest, v1};
 use tonic::Status;
 
@@ -65,7 +62,7 @@ pub(super) async fn reveal(
             })
         });
     }
-    let acts = allowed.into_acts(context, caller, &request.folder, &request.generated_reason);
+    let acts = allowed.into_acts(caller, &request.folder, &request.generated_reason);
     try_join_all(acts.into_iter().map(|act| context.audit.record(act))).await?;
     Ok(v1::RevealFolderResponse {
         secrets: try_join_all(opening).await?,
@@ -90,7 +87,7 @@ pub(super) async fn confirm(
         let mut confirmation = v1::FolderConfirmation::default();
         let range = range_of(&copy.folder)?;
         if let Some(allowed) = check_copy(&state, &permit, &range, copy) {
-            acts.extend(allowed.into_acts(context, caller, &copy.folder, &copy.generated_reason));
+            acts.extend(allowed.into_acts(caller, &copy.folder, &copy.generated_reason));
             confirmation.unchanged = true;
             confirmation.last_deletion = state
                 .deletions_at(&range, state.revision())
@@ -142,19 +139,12 @@ impl Allowed {
         self.0.entry(rule).or_default().push((key, revision));
     }
 
-    fn into_acts(
-        self,
-        context: &NodeContext,
-        caller: &Caller,
-        folder: &[u8],
-        reason: &str,
-    ) -> Vec<Entry> {
-        let may_combine = context.read(State::cluster_version) >= AUDITED_FOLDERS;
+    fn into_acts(self, caller: &Caller, folder: &[u8], reason: &str) -> Vec<Entry> {
         let acts = self.0.into_iter().flat_map(|(rule, keys)| {
             Entry::by_caller(caller.who(), action::REVEAL)
                 .reason(reason)
                 .allowed(rule)
-                .for_keys(folder, &keys, may_combine)
+                .for_keys(folder, &keys)
         });
         acts.collect()
     }

@@ -22,7 +22,7 @@ use holdfast_proto::{
     v1::{self, monitoring_server::Monitoring},
 };
 use holdfast_raft::PeerNode;
-use tonic::{Code, Request, Response, Status};
+use tonic::{Request, Response, Status};
 
 use crate::features::{alerts, conditions};
 
@@ -54,16 +54,12 @@ impl MonitoringService {
                 .test_alert(request_within(request, TEST_TIMEOUT))
                 .await
         };
-        let problem = match tokio::time::timeout(TEST_TIMEOUT, asking).await {
-            Ok(Ok(delivery)) => return delivery.into_inner(),
-            Ok(Err(status)) if status.code() == Code::Unimplemented => {
-                "the node's version sends no alerts; upgrade it"
-            }
-            _ => "the node does not answer; see `kvctl status`",
-        };
-        v1::TestDelivery {
-            node: peer.name,
-            problem: problem.to_owned(),
+        match tokio::time::timeout(TEST_TIMEOUT, asking).await {
+            Ok(Ok(delivery)) => delivery.into_inner(),
+            _ => v1::TestDelivery {
+                node: peer.name,
+                problem: "the node does not answer; see `kvctl status`".to_owned(),
+            },
         }
     }
 }

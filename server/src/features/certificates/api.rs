@@ -11,7 +11,6 @@ use holdfast_core::State;
 use holdfast_kernel::{
     access::{Caller, Permit},
     admission::Actor,
-    cluster_version,
     context::{NodeContext, deadline},
     status::{Reason, invalid},
 };
@@ -170,21 +169,8 @@ impl CertificatesService {
         })?;
         write.is_issued = template.settings.renews_automatically();
         write.only_new = request.only_new;
-        let require_options = || {
-            let what = "a subject, a usage or this key size";
-            let version = cluster_version::CERTIFICATE_OPTIONS;
-            cluster_version::require(&self.context, version, what, write.deadline)
-        };
-        if template.has_options() {
-            require_options().await?;
-        }
         if let Some(usages) = default_usages {
-            match require_options().await {
-                Ok(()) => template.profile.usages = usages,
-                // Older nodes would renew it without them, and the caller has not asked for them.
-                Err(status) if Reason::NotPossible.is_of(&status) => {}
-                Err(status) => return Err(status),
-            }
+            template.profile.usages = usages;
         }
         self.write(write, move |planner| match source {
             CertificateSource::Issue => planner.issue(&name, &template),

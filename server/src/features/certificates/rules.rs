@@ -95,7 +95,7 @@ pub(crate) fn review_destruction(
         return check_retirement(review.before, &name).map_err(broken(key));
     }
     let is_in_use = destruction.is_current && records::kind(review.before, key).is_some();
-    require(!is_in_use || destruction.intent != Intent::Ordinary, || {
+    require(!is_in_use || destruction.intent == Intent::Deliberate, || {
         if *key == name.key(Part::RequestKey) {
             format!("a signing request is pending; cancel it with `kvctl certificate cancel {name}`")
         } else {

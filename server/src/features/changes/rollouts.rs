@@ -30,7 +30,7 @@ use holdfast_model::{
 };
 use holdfast_proto::{Key, KeyRange, Timestamp};
 
-use super::{check_stages_secrets, is_recent, is_secret, proposals, text};
+use super::{is_recent, is_secret, proposals, text};
 
 /// The staged values under a prefix that belong to no active rollout. Data from before cluster version 2 can have some.
 fn leftovers(state: &State, prefix: &str) -> Vec<Key> {
@@ -125,9 +125,7 @@ fn check_start(
         require(state.get(staged.as_bytes()).is_some_and(is_new), || {
             format!("the new value of {key} is missing")
         })?;
-        if is_secret(state, staged.as_bytes()) {
-            check_stages_secrets(state)?;
-        } else {
+        if !is_secret(state, staged.as_bytes()) {
             require(!is_secret(state, key.as_bytes()), || {
                 format!("{key} is a secret, so its new value must be one too")
             })?;

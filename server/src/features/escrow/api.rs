@@ -11,7 +11,6 @@ use holdfast_kernel::{
     status::invalid,
 };
 use holdfast_model::{
-    cluster_version::ESCROW_RECORDS,
     escrow::{self, CheckedIn, Deposit, EscrowProblem, FOLDER, Machine, RECORDS, REVERTED},
     transaction::{Condition, Operation, Transaction},
 };
@@ -109,10 +108,7 @@ impl Escrow for EscrowService {
             permit.read(&KeyRange::prefix(&folder))?;
             permit.create(folder.as_bytes())?;
             let machine = Machines::new(context, &state).get(name);
-            let mut checked = machine.check_in(&request).map_err(invalid)?;
-            if state.cluster_version() < ESCROW_RECORDS {
-                checked = checked.without_record();
-            }
+            let checked = machine.check_in(&request).map_err(invalid)?;
             let revision = match changes(&state, name, &checked)? {
                 None => Some(state.revision()),
                 Some(changes) => commit(context, &caller, changes, deadline).await?,

@@ -50,15 +50,10 @@ pub(super) fn review_destruction(
         });
         outdated.map_or(Ok(()), |holder| Err(still_encrypts(&name, &holder)))
     } else {
-        // Earlier releases remove a whole key by destroying its versions, the oldest first.
-        let is_removal = destruction.intent == Intent::Unspecified
-            && key.versions.keys().next() == Some(&version);
-        require(is_removal, || {
-            format!(
-                "this version is in use; add a version with `kvctl transit rotate {name}`, rewrap its data and retire it, or remove the key with \
+        Err(Violation(format!(
+            "this version is in use; add a version with `kvctl transit rotate {name}`, rewrap its data and retire it, or remove the key with \
                  `kvctl transit retire {name} all`"
-            )
-        })
+        )))
     };
     allowed.map_err(broken(destruction.key))
 }

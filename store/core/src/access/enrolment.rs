@@ -17,6 +17,7 @@ use super::{
 use crate::{
     reply::{Cause, Refusal},
     token::TokenDigest,
+    version::has_waiting_machines,
 };
 
 /// What a valid token does for a name and a key.
@@ -90,7 +91,7 @@ impl Access {
         if token.used >= token.uses {
             return Err(Cause::EnrolmentUsedUp.into());
         }
-        let (exists, admits) = (self.exists(identity), version >= ADMISSIONS_VERSION);
+        let (exists, admits) = (self.exists(identity), has_waiting_machines(version));
         let lower = str::to_ascii_lowercase;
         if !(matches(&token.name, name)
             || admits && exists && matches(&lower(&token.name), &lower(name)))
@@ -305,8 +306,6 @@ fn matches(pattern: &str, name: &str) -> bool {
         .is_some()
 }
 
-/// The cluster version from which machines wait, and letter case does not distinguish their names.
-const ADMISSIONS_VERSION: u32 = 3;
 /// How long a token is kept after its expiry, in ms.
 const KEPT_MS: u64 = 30 * 24 * 60 * 60 * 1_000;
 

@@ -9,6 +9,7 @@ use crate::{
     command::Body,
     commit::{Staged, Stamp, commit},
     reply::{Cause, DeleteResult, Refusal, ReplyBody},
+    version,
 };
 
 /// Executes a keyring command, or refuses it without any change.
@@ -85,8 +86,7 @@ fn destroy(
     let current = state.get(key.as_bytes()).map(|entry| entry.meta.revision);
     let sealed = current.filter(|&now| state.sealed_version(key.as_bytes(), now).is_some());
     let deleted = state.destroy_wraps(key, revision);
-    // Version 1 kept a key whose current version alone was destroyed.
-    let is_current = revision == sealed && state.cluster_version() >= 2;
+    let is_current = revision == sealed && version::destruction_deletes_key(state.version);
     let deletes_key = sealed.is_some() && (revision.is_none() || is_current);
     if deleted == 0 && !deletes_key {
         return Err(match revision {

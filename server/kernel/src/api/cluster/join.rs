@@ -18,7 +18,6 @@ use crate::{
     admission::Body,
     api::certificates,
     audit::{Entry, action},
-    cluster_version,
     context::{NodeContext, deadline},
     identity::{JoinToken, PublicKey},
     status::{Reason, invalid},
@@ -50,9 +49,6 @@ pub(super) async fn create_token(
             ));
         }
     };
-    if role == v1::Role::Standby {
-        cluster_version::require(context, cluster_version::STANDBYS, "a standby", deadline).await?;
-    }
     context.barrier(deadline).await?;
     check_no_rotation(context)?;
     // For a moment after a rotation, this node still shows its old certificate, which the new node would refuse.

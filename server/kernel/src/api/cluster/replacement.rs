@@ -7,10 +7,7 @@ use holdfast_proto::v1;
 use tonic::Status;
 
 use super::{rotation, statuses};
-use crate::{
-    access::Caller, cluster_version, context::NodeContext, identity::authority::to_pem,
-    status::Reason,
-};
+use crate::{access::Caller, context::NodeContext, identity::authority::to_pem, status::Reason};
 
 /// `Cluster.AuthorityStatus`.
 pub(super) async fn status(
@@ -46,9 +43,6 @@ pub(super) async fn replace(
     context.barrier(deadline).await?;
     rotation::check_caller(context, caller, |_| true)?;
     if context.read(current).is_none() {
-        let what = "a planned replacement of the CA";
-        cluster_version::require(context, cluster_version::PLANNED_ROTATIONS, what, deadline)
-            .await?;
         statuses(context)
             .await
             .iter()

@@ -295,7 +295,7 @@ pub(super) async fn retire(
         ));
     }
     let is_retired = context.read(|state| retired_before(state, next.generation).is_some());
-    if request.intent() == v1::Intent::Ordinary && !is_retired {
+    if request.intent() != v1::Intent::Deliberate && !is_retired {
         check_no_client_is_cut_off(context, &next, caller).await?;
     }
     let body = Body::AuthorityRetire(log::AuthorityRetire { generation });

@@ -2,7 +2,8 @@
 
 use std::{collections::HashMap, io, sync::Arc, time::Duration};
 
-use futures::future::select_ok;
+use futures::{TryFutureExt as _, future::select_ok};
+use holdfast_model::version::NUMBER;
 use holdfast_os::net;
 use holdfast_proto::coalescing_writer::CoalescingWriter;
 use holdfast_proto::{NodeId, NodeName};
@@ -15,7 +16,12 @@ use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, client::TlsStream};
 use tonic::transport::{Channel, Endpoint, Uri};
 
-use super::{NodeTls, PeerAddresses};
+use super::{
+    HTTP2, NodeTls, PeerAddresses,
+    release::{self, PeerReleases},
+};
+
+type Connection = CoalescingWriter<TlsStream<TcpStream>>;
 
 /// Connects to peers. Cheap to clone; clones share their channels.
 #[derive(Clone)]
@@ -23,6 +29,7 @@ pub struct PeerDialer {
     tls: NodeTls,
     generation: u64,
     addresses: Arc<PeerAddresses>,
+    releases: Arc<PeerReleases>,
     channels: Arc<Mutex<HashMap<(NodeId, Purpose), Cached>>>,
 }
 
@@ -39,6 +46,7 @@ impl PeerDialer {
             tls,
             generation: 0,
             addresses: Arc::default(),
+            releases: Arc::default(),
             channels: Arc::default(),
         }
     }
@@ -52,6 +60,10 @@ impl PeerDialer {
     /// Returns the addresses at which the dialer looks for peers, besides those in the member list.
     pub fn addresses(&self) -> &Arc<PeerAddresses> {
         &self.addresses
+    }
+
+    pub(crate) fn releases(&self) -> &PeerReleases {
+        &self.releases
     }
 }
 
@@ -72,11 +84,17 @@ impl Dial for PeerDialer {
             .name
             .parse()
             .map_err(|error| failed(format!("{error}")))?;
-        let (addresses, listed) = (self.addresses.clone(), peer.clone());
-        let find = move || addresses.of(&listed.name, &listed.address);
-        let config = self.tls.client_config(&name);
-        let agent = format!("{AGENT}{} {ADDRESSEE}{}", self.generation, peer.id.0);
-        let channel = connect_to_any(&peer.address, find, config, purpose, agent);
+        let connector = Arc::new(PeerConnector {
+            peer: peer.clone(),
+            config: self.tls.client_config(&name),
+            generation: self.generation,
+            addresses: self.addresses.clone(),
+            releases: self.releases.clone(),
+        });
+        let agent = format!("{} {ADDRESSEE}{}", user_agent(self.generation), peer.id.0);
+        let channel = lazy_channel(&peer.address, purpose, agent, move || {
+            connector.clone().connect()
+        });
         let channel = channel.map_err(|error| failed(error.to_string()))?;
         let cached = Cached {
             name: peer.name.clone(),
@@ -89,6 +107,41 @@ impl Dial for PeerDialer {
 
     fn forget(&self, peer: &PeerNode, purpose: Purpose) {
         self.channels.lock().remove(&(peer.id, purpose));
+    }
+}
+
+/// Opens the connections of one channel to a peer.
+struct PeerConnector {
+    peer: PeerNode,
+    config: Arc<ClientConfig>,
+    generation: u64,
+    addresses: Arc<PeerAddresses>,
+    releases: Arc<PeerReleases>,
+}
+
+impl PeerConnector {
+    /// Connects at whichever of its addresses the peer answers, unless it is too old.
+    async fn connect(self: Arc<Self>) -> io::Result<Connection> {
+        let mut config = ClientConfig::clone(&self.config);
+        config.alpn_protocols = vec![release::PROTOCOL.to_vec(), HTTP2.to_vec()];
+        let connector = &TlsConnector::from(Arc::new(config));
+        let name = &self.peer.name;
+        let addresses = self.addresses.of(name, &self.peer.address);
+        let attempts = addresses.iter().map(|address| {
+            Box::pin(async move { Ok::<_, io::Error>((open(connector, address).await?, address)) })
+        });
+        let ((connection, address), _) = select_ok(attempts).await?;
+        let (_, tls) = connection.get_ref().get_ref();
+        if tls.alpn_protocol() == Some(release::PROTOCOL) {
+            self.releases.forget(name);
+        } else {
+            let channel = connect_as_node(address, self.config.clone(), self.generation);
+            let checked = self
+                .releases
+                .check(name, channel.map_err(io::Error::other)?);
+            checked.await.map_err(io::Error::other)?;
+        }
+        Ok(connection)
     }
 }
 
@@ -107,15 +160,25 @@ pub(crate) fn connect_as_node(
     config: Arc<ClientConfig>,
     generation: u64,
 ) -> Result<Channel, tonic::transport::Error> {
-    let only: Vec<Arc<str>> = vec![address.into()];
-    let find = move || only.clone();
-    connect_to_any(
+    let (connector, only) = (TlsConnector::from(config), address.to_owned());
+    lazy_channel(
         address,
-        find,
-        config,
         Purpose::Heartbeat,
-        format!("{AGENT}{generation}"),
+        user_agent(generation),
+        move || {
+            let (connector, only) = (connector.clone(), only.clone());
+            async move { open(&connector, &only).await }
+        },
     )
+}
+
+fn user_agent(generation: u64) -> String {
+    format!("{AGENT}{generation} {RELEASE}{NUMBER}")
+}
+
+/// Whether the node that has sent a request names its release, and so need not be asked for it.
+pub(crate) fn names_release(headers: &http::HeaderMap) -> bool {
+    word_after(RELEASE, headers).is_some()
 }
 
 /// The generation of the node that has sent a request. It is in the user agent, which a channel adds to every request.
@@ -129,18 +192,20 @@ pub(crate) fn addressee_of(headers: &http::HeaderMap) -> Option<NodeId> {
 }
 
 fn number_after(product: &str, headers: &http::HeaderMap) -> Option<u64> {
-    let agent = headers.get(http::header::USER_AGENT)?.to_str().ok()?;
-    let number = agent.split(' ').find_map(|word| word.strip_prefix(product));
-    number?.parse().ok()
+    word_after(product, headers)?.parse().ok()
 }
 
-/// Like [`connect`], at whichever of the addresses that `find` returns for each connection.
-fn connect_to_any(
+fn word_after<'a>(product: &str, headers: &'a http::HeaderMap) -> Option<&'a str> {
+    let agent = headers.get(http::header::USER_AGENT)?.to_str().ok()?;
+    agent.split(' ').find_map(|word| word.strip_prefix(product))
+}
+
+/// A channel that calls `connect` on first use and after errors.
+fn lazy_channel<F: Future<Output = io::Result<Connection>> + Send + 'static>(
     address: &str,
-    find: impl Fn() -> Vec<Arc<str>> + Send + Sync + 'static,
-    config: Arc<ClientConfig>,
     purpose: Purpose,
     user_agent: String,
+    connect: impl Fn() -> F + Send + 'static,
 ) -> Result<Channel, tonic::transport::Error> {
     let ping_timeout = match purpose {
         Purpose::Heartbeat => CONNECT_TIMEOUT,
@@ -153,19 +218,8 @@ fn connect_to_any(
         .http2_keep_alive_interval(KEEP_ALIVE)
         .keep_alive_timeout(ping_timeout)
         .keep_alive_while_idle(true);
-    let connector = TlsConnector::from(config);
-    Ok(
-        endpoint.connect_with_connector_lazy(tower::service_fn(move |_: Uri| {
-            let (connector, addresses) = (connector.clone(), find());
-            async move {
-                let attempts = addresses
-                    .iter()
-                    .map(|address| Box::pin(open(&connector, address)));
-                let (stream, _) = select_ok(attempts).await?;
-                Ok::<_, io::Error>(TokioIo::new(stream))
-            }
-        })),
-    )
+    let connector = tower::service_fn(move |_: Uri| connect().map_ok(TokioIo::new));
+    Ok(endpoint.connect_with_connector_lazy(connector))
 }
 
 /// Makes one handshake to verify the server.
@@ -176,10 +230,7 @@ pub async fn probe(address: &str, config: Arc<ClientConfig>) -> io::Result<()> {
     opened.await?.map(drop)
 }
 
-async fn open(
-    connector: &TlsConnector,
-    address: &str,
-) -> io::Result<CoalescingWriter<TlsStream<TcpStream>>> {
+async fn open(connector: &TlsConnector, address: &str) -> io::Result<Connection> {
     // Required by rustls and ignored: the verifier checks the identity in the certificate.
     let name = ServerName::try_from("holdfast").map_err(io::Error::other)?;
     let handshake = |stream| connector.connect(name.clone(), stream);
@@ -189,6 +240,7 @@ async fn open(
 }
 
 const AGENT: &str = "holdfast-generation/";
+const RELEASE: &str = "holdfast-release/";
 const ADDRESSEE: &str = "holdfast-to/";
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);

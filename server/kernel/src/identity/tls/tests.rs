@@ -17,11 +17,11 @@ use crate::identity::{CaPin, CertificateAuthority, authority::to_pem};
 
 const ADDRESS: &str = "127.0.0.1:7101";
 
-fn cluster(id: &str) -> CertificateAuthority {
+pub(super) fn cluster(id: &str) -> CertificateAuthority {
     CertificateAuthority::create(id, SystemTime::now()).unwrap()
 }
 
-fn node(authority: &CertificateAuthority, name: &str, now: SystemTime) -> NodeTls {
+pub(super) fn node(authority: &CertificateAuthority, name: &str, now: SystemTime) -> NodeTls {
     let key = NodeKey::generate().unwrap();
     let certificate = authority
         .sign_node(&name.parse().unwrap(), &key.public_key(), ADDRESS, now)

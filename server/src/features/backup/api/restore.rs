@@ -262,7 +262,7 @@ impl Planner {
         let keyring = self.context.keys.opened(state)?;
         let wanted = match self.saved_secret(state, key)? {
             Some(wanted) => wanted,
-            None if was_plain => as_secret(state, &then.value),
+            None if was_plain => as_secret(&then.value),
             None => return Ok(None),
         };
         let is_same = |now: SecretBytes| {

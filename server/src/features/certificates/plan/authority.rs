@@ -1,9 +1,6 @@
 //! The service CA, its successor, and the certificates and revocation lists that clients get with it.
 
-use holdfast_kernel::{
-    cluster_version,
-    status::{Reason, invalid},
-};
+use holdfast_kernel::status::{Reason, invalid};
 use holdfast_model::certificate::{
     CertificateName, CertificatePart as Part, CertificatePurpose as Purpose,
     CertificateSource as Source, SERVICE_CA, Template, service_ca,
@@ -91,10 +88,6 @@ impl Planner<'_> {
     /// Creates the CA that will sign later, and lets clients trust it already.
     pub(super) fn announce_next_ca(&self) -> Result<Change, Status> {
         let name = service_ca();
-        if self.state.cluster_version() < cluster_version::CERTIFICATE_OPTIONS {
-            return Err(Reason::NotPossible
-                .status("an older node would use the next CA at once; update every node first"));
-        }
         let mut change = Change::new(self.state, &name);
         let is_announced = stored::revision(self.state, &name.next(Part::Key)) != 0;
         if let Some(present) = stored::chain(self.state, &name).filter(|_| !is_announced) {

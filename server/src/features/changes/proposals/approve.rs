@@ -11,7 +11,6 @@ use holdfast_kernel::{
     admission::{Actor, Write, records, review::with_remark},
     api::range_write::is_leased,
     audit::{Entry, action},
-    cluster_version,
     context::NodeContext,
     status::{Reason, invalid},
 };
@@ -52,15 +51,6 @@ async fn check_and_apply(
     let key = Key::new(&request.key).map_err(invalid)?;
     let read_at = Revision::new(request.revision)
         .ok_or_else(|| invalid("the revision of the proposal is missing"))?;
-    if request.rollout.is_some() {
-        cluster_version::require(
-            context,
-            cluster_version::APPROVED_ROLLOUTS,
-            "the rollout of a proposal",
-            deadline,
-        )
-        .await?;
-    }
     context.barrier(deadline).await?;
     let state = context.replica.store().view();
     let Some(entry) = state

@@ -12,7 +12,7 @@ use holdfast_model::{
 };
 use holdfast_proto::Key;
 
-use crate::features::changes::{check_stages_secrets, is_secret, text};
+use crate::features::changes::{is_secret, text};
 
 /// Checks the changed `secrets`, after the changed `proposals` have passed their review.
 pub(super) fn review(
@@ -49,7 +49,6 @@ fn check_proposal(review: &Review<'_>, key: &Key) -> Result<Vec<Key>, Violation>
     for secret in &secrets {
         let name = secret.as_bytes();
         if change.state == ChangeState::Proposed {
-            check_stages_secrets(review.after)?;
             let is_new = review.before.get(name).is_none() && is_secret(review.after, name);
             require(is_new && proposal::unstaged(name).is_some(), || {
                 format!("its secret {secret} is missing; make the proposal with `kvctl`")

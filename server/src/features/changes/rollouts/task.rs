@@ -12,7 +12,6 @@ use std::{
 use holdfast_core::{Entry, ReplyBody, State};
 use holdfast_kernel::{
     admission::{Actor, Write, review::FORCED},
-    cluster_version,
     context::NodeContext,
     status::{self, Reason, invalid},
     tasks::Rounds,
@@ -51,10 +50,8 @@ pub(crate) async fn run(context: Arc<NodeContext>) {
             if !is_clean && Instant::now() >= next_clean_up {
                 next_clean_up = Instant::now() + CLEAN_UP_INTERVAL;
                 match clean_up(&context, &state).await {
-                    // Only older nodes leave values behind.
-                    Ok(found) => {
-                        is_clean = !found && state.cluster_version() >= cluster_version::GUARDS
-                    }
+                    // Only earlier releases have left values behind.
+                    Ok(found) => is_clean = !found,
                     Err(why) => {
                         tracing::warn!(%why, "could not delete the values of an ended rollout yet")
                     }

@@ -1,14 +1,14 @@
 //! A jump of cluster time neither reverts a rollout, nor shortens or prolongs its steps.
 
 use holdfast_core::State;
-use holdfast_model::{cluster_version::TIME_CORRECTIONS, rollout::Rollout};
+use holdfast_model::rollout::Rollout;
 use holdfast_proto::limits::{CLOCK_APART_MS, FLEET_REPEAT_MS};
 
 /// The rollout with waiting times that begin at the latest jump. `None`: the ages of reports are unknown, because
 /// the time is about to jump, or the instances have had no time to report since.
 pub(super) fn since_jump(state: &State, rollout: &Rollout, now_ms: u64) -> Option<Rollout> {
     let is_jumping = now_ms.abs_diff(state.clock().as_millis()) > CLOCK_APART_MS;
-    if is_jumping && state.cluster_version() >= TIME_CORRECTIONS {
+    if is_jumping {
         return None;
     }
     let mut rollout = rollout.clone();
@@ -25,7 +25,7 @@ pub(super) fn since_jump(state: &State, rollout: &Rollout, now_ms: u64) -> Optio
 
 #[cfg(test)]
 mod tests {
-    use holdfast_core::{Body, Command, Context, apply};
+    use holdfast_core::{Body, COMMANDS_VERSION, Command, Context, apply};
     use holdfast_proto::Timestamp;
 
     use super::*;
@@ -54,7 +54,7 @@ mod tests {
                 &mut state,
                 BEGAN,
                 Body::ClusterVersion {
-                    version: TIME_CORRECTIONS,
+                    version: COMMANDS_VERSION,
                     members: Vec::new(),
                 },
             );

@@ -142,17 +142,13 @@ async fn ask(member: &v1::Member, instance: &Instance) -> Option<Answer> {
         }
     };
     let row = status.members.into_iter().next()?;
-    // Earlier releases report nothing about a quorum.
-    let report = row.report.filter(|report| report.instance != 0);
-    if report
-        .as_ref()
-        .is_some_and(|it| row.problem != it.clock_problem)
-    {
+    let report = row.report.unwrap_or_default();
+    if row.problem != report.clock_problem {
         return Some(Answer::Stopped);
     }
     Some(Answer::Runs(Log {
         last: (status.log_last_term, status.log_last),
         revision: row.revision,
-        has_quorum: report.is_some_and(|report| !report.lacks_quorum),
+        has_quorum: !report.lacks_quorum,
     }))
 }

@@ -1,0 +1,120 @@
+//! Keeps nodes that are too old out of consensus. They would misread the entries of this release, and ignore its rules.
+//!
+//! A node of this release says so on each connection and in each request. Any other node is asked for its status first.
+
+use std::{
+    collections::HashMap,
+    fmt,
+    time::{Duration, Instant},
+};
+
+use holdfast_model::version::NUMBER;
+use holdfast_proto::{peer::v1::node_client::NodeClient, v1};
+use parking_lot::Mutex;
+use tonic::{Status, transport::Channel};
+
+use crate::status::Reason;
+
+/// The version that a peer reports, such as `0.2.4+1a2b3c4d`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Release(String);
+
+impl Release {
+    /// Asks the node at the other end of a channel.
+    pub async fn ask(channel: Channel) -> Result<Self, Status> {
+        let request = v1::StatusRequest { local: true };
+        let status = NodeClient::new(channel).status(request).await?;
+        let row = status.into_inner().members.pop().unwrap_or_default();
+        Ok(Self(row.version))
+    }
+
+    pub fn is_too_old(&self) -> bool {
+        numbers(&self.0) < numbers(OLDEST_PEER)
+    }
+
+    /// Explains why a node of this release is refused.
+    pub fn objection(&self) -> String {
+        format!("runs {self}, but {NUMBER} works only with nodes of {OLDEST_PEER} or later")
+    }
+}
+
+impl fmt::Display for Release {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&self.0)
+    }
+}
+
+/// What the peers that had to be asked have answered, by their names.
+#[derive(Default)]
+pub struct PeerReleases(Mutex<HashMap<String, (Release, Instant)>>);
+
+impl PeerReleases {
+    /// Asks a peer over a new channel, and fails if it is too old or does not say.
+    pub(super) async fn check(&self, name: &str, channel: Channel) -> Result<(), String> {
+        let release = match self.refused_within(name, ASK_INTERVAL) {
+            Some(release) => release,
+            None => match Release::ask(channel).await {
+                Ok(release) => self.note(name, release),
+                // It takes no entries from this node either, and this node has to learn why.
+                Err(status) if is_final(&status) => return Ok(()),
+                Err(status) => return Err(status.message().to_owned()),
+            },
+        };
+        if release.is_too_old() {
+            return Err(format!("{name} {}", release.objection()));
+        }
+        Ok(())
+    }
+
+    /// For a peer that need not be asked any more.
+    pub(super) fn forget(&self, name: &str) {
+        self.0.lock().remove(name);
+    }
+
+    /// Whether a peer was asked, and is new enough.
+    pub(crate) fn is_accepted(&self, name: &str) -> bool {
+        let answers = self.0.lock();
+        let answer = answers.get(name);
+        answer.is_some_and(|(release, _)| !release.is_too_old())
+    }
+
+    /// The release of a peer that was refused a moment ago.
+    pub(crate) fn refused(&self, name: &str) -> Option<Release> {
+        self.refused_within(name, 3 * ASK_INTERVAL)
+    }
+
+    fn refused_within(&self, name: &str, time: Duration) -> Option<Release> {
+        let answers = self.0.lock();
+        let (release, at) = answers.get(name)?;
+        (release.is_too_old() && at.elapsed() < time).then(|| release.clone())
+    }
+
+    fn note(&self, name: &str, release: Release) -> Release {
+        let answer = (release.clone(), Instant::now());
+        let earlier = self.0.lock().insert(name.to_owned(), answer);
+        let is_news = earlier.is_none_or(|(earlier, _)| earlier != release);
+        if is_news && release.is_too_old() {
+            tracing::warn!("refused {name}: it {}; upgrade it", release.objection());
+        }
+        release
+    }
+}
+
+fn is_final(refusal: &Status) -> bool {
+    Reason::Removed.is_of(refusal) || Reason::Fenced.is_of(refusal)
+}
+
+fn numbers(version: &str) -> Vec<u32> {
+    let parts = version.split(['.', '+', '-']).take(3);
+    parts.map_while(|part| part.parse().ok()).collect()
+}
+
+/// The previous release.
+const OLDEST_PEER: &str = "0.2.4";
+/// HTTP/2 under another name in the TLS handshake, which only nodes of this release or a later one know.
+pub(super) const PROTOCOL: &[u8] = b"holdfast-peer/1";
+/// Consensus tries a refused peer again several times a second.
+const ASK_INTERVAL: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+mod tests;
