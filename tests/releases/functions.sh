@@ -47,9 +47,19 @@ list_options() {
 }
 
 # The ids of the cluster and of its members.
-listed_identity() {
+cluster_identity() {
     kvctl status | field cluster_id
     kvctl member list | grep -E '"(id|name|role)"'
+}
+
+# voters_are NUMBER
+voters_are() { [ "$(kvctl member list | grep -c '"voter"')" = "$1" ]; }
+
+# Gives the folders n1, n2 and n3 free addresses, because the recorded ones may be in use.
+move_nodes() {
+    for dir in n1 n2 n3; do
+        kvd set-address --dir $dir "$(node_name n1)=$N1" "$(node_name n2)=$N2" "$(node_name n3)=$N3" || return
+    done
 }
 
 # node_name FOLDER

@@ -6,7 +6,7 @@ use std::{
 };
 
 /// An earlier release, named by its commit.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Release(pub String);
 
 impl Release {
@@ -20,6 +20,23 @@ impl Release {
             .collect();
         assert!(!all.is_empty(), "tests/releases has no release");
         all
+    }
+
+    /// The only one whose nodes and clients work with those of this workspace.
+    pub fn previous() -> Self {
+        Self(PREVIOUS.to_owned())
+    }
+
+    /// Those whose nodes must all stop for an upgrade.
+    pub fn before_previous() -> Vec<Self> {
+        let all = Self::all().into_iter();
+        all.filter(|release| release.0 != PREVIOUS).collect()
+    }
+
+    /// Its version number.
+    pub fn version(&self) -> String {
+        let text = fs::read_to_string(self.recorded("version"));
+        text.expect("a release has a version").trim().to_owned()
     }
 
     /// A file or folder that it wrote.
@@ -50,4 +67,5 @@ pub fn prerelease_folder() -> PathBuf {
     folder().join(PRERELEASE)
 }
 
+const PREVIOUS: &str = "b953e546";
 const PRERELEASE: &str = "prerelease";

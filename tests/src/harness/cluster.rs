@@ -354,6 +354,20 @@ impl Cluster {
         self.options.program = None;
     }
 
+    /// Starts nodes with this `kvd` from now on.
+    pub fn use_program(&mut self, program: PathBuf) {
+        self.options.program = Some(program);
+    }
+
+    /// Stops all nodes, and starts them with the `kvd` of this workspace.
+    pub fn upgrade_together(&mut self) -> anyhow::Result<()> {
+        for node in self.running() {
+            self.stop(node)?;
+        }
+        self.upgrade();
+        (0..self.len()).try_for_each(|node| self.run(node))
+    }
+
     /// The indices of running nodes.
     pub fn running(&self) -> Vec<usize> {
         (0..self.nodes.len())

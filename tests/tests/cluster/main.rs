@@ -39,6 +39,7 @@ mod mixed_faults;
 mod names;
 mod namespaces;
 mod older_data;
+mod older_peers;
 mod operation;
 mod partitions;
 mod quorum;

@@ -26,19 +26,15 @@ async fn services_notice_nothing_of_an_operators_year() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "nightly: builds earlier releases"]
-async fn services_notice_nothing_of_an_upgrade_from_each_release() {
-    for release in Release::all() {
-        eprintln!("upgrading from {release:?}");
-        operate(Some(release.program("kvd"))).await;
-    }
+async fn services_notice_nothing_of_an_upgrade_from_the_previous_release() {
+    operate(Some(Release::previous().program("kvd"))).await;
 }
 
-/// That release has another version of openraft.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "nightly: builds earlier releases"]
 async fn each_node_of_a_mixed_cluster_leads_and_is_replaced() {
     let options = ClusterOptions {
-        program: Some(Release("1675f85f".to_owned()).program("kvd")),
+        program: Some(Release::previous().program("kvd")),
         ..ClusterOptions::default()
     };
     scenario::run(options, LoadOptions::default(), async |scene| {

@@ -238,7 +238,7 @@ async fn the_key_of_a_ca_is_not_left_in_the_history_of_another_certificate() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "nightly: builds earlier releases"]
-async fn what_the_fourth_release_has_damaged_is_repaired_and_its_kvctl_keeps_working() {
+async fn what_the_fourth_release_has_damaged_is_repaired() {
     let release = Release("98169db8".to_owned());
     let options = ClusterOptions {
         nodes: 1,
@@ -272,9 +272,7 @@ async fn what_the_fourth_release_has_damaged_is_repaired_and_its_kvctl_keeps_wor
     .await
     .success();
 
-    cluster.upgrade();
-    cluster.stop(0).unwrap();
-    cluster.run(0).unwrap();
+    cluster.upgrade_together().unwrap();
     let finding = admin
         .finding("record-invalid", "holdfast/apps/service-ca/")
         .await;
@@ -293,26 +291,10 @@ async fn what_the_fourth_release_has_damaged_is_repaired_and_its_kvctl_keeps_wor
     repair(&admin, &root).await;
 
     write_file(&cluster, "two");
-    for line in [
-        &format!("app push shop --root {root} --force"),
-        "app rollback shop",
-        &format!("app remove shop --root {root} --yes"),
-        "certificate destroy web --yes",
-        "transit create orders",
-        "transit rotate orders --now",
-    ] {
-        released(line).await.success();
-    }
-    let destroy = "secret destroy holdfast/transit/orders/versions/2 --yes";
-    released(destroy).await.fails(1, &["in use"]);
-    released("transit retire orders 1 --yes").await.success();
-    // This is also how that release removes a key.
-    released(destroy).await.success();
-    admin.finding("transit-unusable", "orders").await;
-    released("transit retire orders all --yes").await.success();
-    released("transit create orders")
-        .await
-        .fails(1, &["has had this number"]);
+    admin
+        .ok(&format!("app push shop --root {root} --force"))
+        .await;
+    admin.ok("app rollback shop").await;
 }
 
 /// Follows the advice for the damaged app `shop`, on the machine with this root.

@@ -1,7 +1,6 @@
-//! The records of the second release after an upgrade, and its `kvctl` with this version.
+//! The records of the second release after an upgrade of all nodes.
 
 use holdfast_client::{Key, Operation, Transaction, WriteError};
-use holdfast_core::COMMANDS_VERSION;
 use holdfast_tests::{
     harness::{Cluster, ClusterOptions, program::run, wait},
     releases::Release,
@@ -55,21 +54,10 @@ async fn an_open_proposal_and_a_running_rollout_survive_an_upgrade() {
     released(&admin, "alert set pager command none").await;
     released(&admin, "put holdfast/alerts/rules/pager {").await;
 
-    cluster.upgrade();
-    for node in 0..cluster.len() {
-        assert_eq!(admin.json("status").await["cluster_version"], 0);
-        let shown = admin.ok("delete --prefix c* --dry-run").await;
-        assert!(shown.contains(&open), "{shown}");
-        cluster.stop(node).unwrap();
-        cluster.run(node).unwrap();
-        cluster.wait_until_converged().await.unwrap();
-        released(&admin, "rollout pause app/").await;
-        released(&admin, "rollout resume app/").await;
-    }
-    let raised = wait::until("the cluster version", TIMEOUT, || async {
-        (admin.json("status").await["cluster_version"] == COMMANDS_VERSION).then_some(())
-    });
-    raised.await.unwrap();
+    cluster.upgrade_together().unwrap();
+    wait::until_upgraded(&cluster).await.unwrap();
+    admin.ok("rollout pause app/").await;
+    admin.ok("rollout resume app/").await;
 
     admin.finding("record-invalid", "schemas/shop/web/1").await;
     admin
@@ -84,12 +72,12 @@ async fn an_open_proposal_and_a_running_rollout_survive_an_upgrade() {
     admin
         .refused(&format!("change approve {edited}"), "edited")
         .await;
-    released(&admin, &format!("change reject {edited}")).await;
+    admin.ok(&format!("change reject {edited}")).await;
     assert_eq!(admin.json("rollout status app/").await["state"], "running");
-    released(&admin, &format!("change approve {open}")).await;
-    released(&admin, "rollout revert app/").await;
+    admin.ok(&format!("change approve {open}")).await;
+    admin.ok("rollout revert app/").await;
     until_has(&agents[0], "old").await;
-    released(&admin, &format!("{start} 1s")).await;
+    admin.ok(&format!("{start} 1s")).await;
     until_has(&agents[1], "new").await;
     cluster.wait_until_converged().await.unwrap();
 }
@@ -126,9 +114,7 @@ async fn values_that_an_earlier_rollback_has_restored_are_removed() {
         .await;
     admin.ok("put bank/limit@role:rollout 1").await;
 
-    cluster.upgrade();
-    cluster.stop(0).unwrap();
-    cluster.run(0).unwrap();
+    cluster.upgrade_together().unwrap();
     until_has(&agent, "old").await;
     let removed = wait::until("the removal where no instance reports", TIMEOUT, || async {
         (admin.json("list unread/ --records").await["count"] == 0).then_some(())

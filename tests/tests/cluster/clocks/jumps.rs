@@ -190,11 +190,7 @@ async fn a_cluster_that_an_earlier_release_left_in_the_future_returns() {
     cluster.set_clocks(0).unwrap();
     assert_ne!(admin.run("get now --timeout 2s").await.code, Some(0));
 
-    cluster.upgrade();
-    for node in 0..cluster.len() {
-        cluster.stop(node).unwrap();
-        cluster.run(node).unwrap();
-    }
+    cluster.upgrade_together().unwrap();
     until_time(&client, 0).await;
     // It keeps its expiry until the correction has stood for hours.
     until_certificate(&admin, 390).await;

@@ -163,20 +163,24 @@ async fn fill(client: &Client) {
 }
 
 impl Clients {
-    /// Agents and `kvctl` of each release, an etcd client, and programs with the SDK.
+    /// Agents and `kvctl` of this and the previous release, an etcd client, and programs with the SDK.
     async fn start(cluster: &Cluster, context: PathBuf) -> Self {
         let programs = |name| {
-            let earlier = Release::all()
-                .into_iter()
-                .map(move |release| release.program(name));
-            earlier.chain([binaries::kvd().with_file_name(name)])
+            [
+                Release::previous().program(name),
+                binaries::kvd().with_file_name(name),
+            ]
         };
         let mut this = Self {
             written: Arc::default(),
             writers: JoinSet::new(),
             agents: Vec::new(),
         };
-        for (number, program) in programs("kvagent").flat_map(|one| vec![one; 3]).enumerate() {
+        for (number, program) in programs("kvagent")
+            .into_iter()
+            .flat_map(|one| vec![one; 3])
+            .enumerate()
+        {
             let mut agent = Agent::new(cluster, &format!("agent{number}"), "").unwrap();
             agent.set(&context, SET).unwrap();
             agent.start_program(&program, &[]).unwrap();

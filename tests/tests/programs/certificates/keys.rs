@@ -338,9 +338,7 @@ async fn what_the_second_release_has_left_is_repaired_after_an_upgrade() {
         .await;
     subject.ok(&reveals[0]).await;
 
-    subject.cluster.upgrade();
-    subject.cluster.stop(0).unwrap();
-    subject.cluster.run(0).unwrap();
+    subject.cluster.upgrade_together().unwrap();
     let destroyed = wait::until("the copy to be destroyed", TIMEOUT, || async {
         subject
             .run(&reveals[0])

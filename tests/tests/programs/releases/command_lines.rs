@@ -1,4 +1,4 @@
-//! The documented command lines of each release still have their exit codes and JSON.
+//! The documented command lines of the previous release still have their exit codes and JSON.
 
 use holdfast_tests::releases::Release;
 
@@ -6,51 +6,42 @@ use super::{shell::Shell, transcript};
 
 #[tokio::test]
 #[ignore = "ci: slow"]
-async fn command_lines_of_earlier_releases_have_the_same_results() {
-    let releases = Release::all();
-    let repetitions = releases
-        .iter()
-        .map(|release| repeat(release, Shell::new(None, None), true));
-    futures::future::join_all(repetitions).await;
+async fn command_lines_of_the_previous_release_have_the_same_results() {
+    repeat(Shell::new(None, None), true).await;
 }
 
 #[tokio::test]
 #[ignore = "nightly: builds earlier releases"]
-async fn earlier_clients_work_with_these_nodes() {
-    for release in Release::all() {
-        repeat(&release, Shell::new(None, Some(&release)), false).await;
-    }
+async fn clients_of_the_previous_release_work_with_these_nodes() {
+    repeat(Shell::new(None, Some(&Release::previous())), false).await;
 }
 
 #[tokio::test]
 #[ignore = "nightly: builds earlier releases"]
-async fn these_clients_work_with_earlier_nodes() {
-    for release in Release::all() {
-        repeat(&release, Shell::new(Some(&release), None), false).await;
-    }
+async fn these_clients_work_with_nodes_of_the_previous_release() {
+    repeat(Shell::new(Some(&Release::previous()), None), false).await;
 }
 
 #[test]
 fn every_line_of_the_script_is_recorded() {
-    for release in Release::all() {
-        let steps = transcript::read(&release.recorded("commands.jsonl"));
-        let recorded: Vec<_> = steps.into_iter().map(|step| step.line).collect();
-        let is_recorded = recorded == transcript::script("commands.txt", &release.0);
-        assert!(
-            is_recorded,
-            "record {release:?} again: tests/releases/README.md"
-        );
-    }
+    let release = Release::previous();
+    let steps = transcript::read(&release.recorded("commands.jsonl"));
+    let recorded: Vec<_> = steps.into_iter().map(|step| step.line).collect();
+    let is_recorded = recorded == transcript::script("commands.txt", &release.0);
+    assert!(
+        is_recorded,
+        "record {release:?} again: tests/releases/README.md"
+    );
 }
 
 /// An intended change must show only if all programs are new.
-async fn repeat(release: &Release, mut shell: Shell, are_all_new: bool) {
+async fn repeat(mut shell: Shell, are_all_new: bool) {
+    let release = Release::previous();
     let mut problems = Vec::new();
     let mut varying = VARYING.to_vec();
     for step in transcript::read(&release.recorded("commands.jsonl")) {
         let difference = step.repeat(&mut shell, &varying).await;
         // A rollout writes one revision more if the agent reports before the script freezes it, which shifts all later ones.
-        // So does `transit retire`, which follows it, compared with earlier releases.
         if step.line.starts_with("kvctl rollout revert") {
             varying.extend(["revision", "created", "store_revision"]);
             varying.extend(["backup_revision", "past_rows", "event"]);

@@ -16,7 +16,7 @@ async fn listed_nodes_of_earlier_releases_continue_their_cluster() {
         let mut shell = Shell::new(None, None);
         shell.set("DATA", archive.display());
         shell.succeed("tar -xzf \"$DATA\" --no-same-owner").await;
-        shell.succeed(MOVE).await;
+        shell.succeed("move_nodes").await;
         replace_ca(&["n1", "n2", "n3"].map(|node| shell.folder.join(node)));
         for node in 1..=3 {
             let run = format!("kvd run --dir n{node} --advertise $N{node} $(list_options) &");
@@ -25,7 +25,7 @@ async fn listed_nodes_of_earlier_releases_continue_their_cluster() {
         shell.succeed("retry kvctl status --wait healthy").await;
 
         let recorded = fs::read_to_string(shell.folder.join("identity")).unwrap();
-        assert_eq!(shell.succeed("listed_identity").await, recorded);
+        assert_eq!(shell.succeed("cluster_identity").await, recorded);
         let values = "command kvctl -o raw get color && command kvctl -o raw secret get password";
         assert_eq!(shell.succeed(values).await.replace('\n', ""), "redhunter2");
         shell.succeed("kvctl put color blue").await;
@@ -36,8 +36,5 @@ async fn listed_nodes_of_earlier_releases_continue_their_cluster() {
     }
 }
 
-/// The recorded addresses may be in use.
-const MOVE: &str = "for dir in n1 n2 n3; do \
-    kvd set-address --dir $dir $(node_name n1)=$N1 $(node_name n2)=$N2 $(node_name n3)=$N3 || exit; done";
 const DRILL: &str =
     "kvd verify-backup shop.backup --authority n1/tls/ca.crt --shares-file recovery-secret --drill";

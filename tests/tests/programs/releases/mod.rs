@@ -3,6 +3,7 @@
 mod ca;
 mod command_lines;
 mod data;
+mod full_stop;
 mod listed;
 mod record;
 mod shell;

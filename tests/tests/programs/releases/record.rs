@@ -17,15 +17,14 @@ async fn write_missing_files() {
     for release in Release::all() {
         let shell = || Shell::new(Some(&release), Some(&release));
         let commands = release.recorded("commands.jsonl");
-        if !commands.exists() {
+        if release == Release::previous() && !commands.exists() {
             record(&mut shell(), &script("commands.txt", &release.0), &commands).await;
         }
-        if !release.recorded("data.tar.gz").exists() {
-            write_data(&mut shell(), &release, "data").await;
-        }
-        let has_lists = !script("listed.txt", &release.0).is_empty();
-        if has_lists && !release.recorded("listed.tar.gz").exists() {
-            write_data(&mut shell(), &release, "listed").await;
+        for name in ["data", "cluster", "listed"] {
+            let has_script = !script(&format!("{name}.txt"), &release.0).is_empty();
+            if has_script && !release.recorded(&format!("{name}.tar.gz")).exists() {
+                write_data(&mut shell(), &release, name).await;
+            }
         }
     }
 }
@@ -42,6 +41,7 @@ async fn write_data(shell: &mut Shell, release: &Release, name: &str) {
             "@sdk" => write_with_the_sdk(shell).await,
             "@start" => shell.start_node().await,
             "@stop" => shell.stop(),
+            "@stop-latest" => shell.stop_latest(),
             "@restore" => drop(shell.succeed(RESTORE).await),
             line => match line.strip_prefix("@inspect ") {
                 Some(file) => record(shell, &inspect, &release.recorded(file)).await,

@@ -95,7 +95,13 @@ impl Shell {
 
     /// Stops the programs in the background, the latest first.
     pub(super) fn stop(&mut self) {
-        while let Some(mut process) = self.background.pop() {
+        while !self.background.is_empty() {
+            self.stop_latest();
+        }
+    }
+
+    pub(super) fn stop_latest(&mut self) {
+        if let Some(mut process) = self.background.pop() {
             process.signal(Signal::TERM);
             // Dropping it kills it.
             drop(process.wait(Duration::from_secs(30)));

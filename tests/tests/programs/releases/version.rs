@@ -1,14 +1,12 @@
 //! People and package managers tell releases apart by their versions.
 
-use std::fs;
-
 use holdfast_model::version::NUMBER;
 use holdfast_tests::releases::Release;
 
 #[test]
 fn the_version_is_higher_than_that_of_every_release() {
     for release in Release::all() {
-        let released = fs::read_to_string(release.recorded("version")).unwrap();
+        let released = release.version();
         assert!(
             numbers(NUMBER) > numbers(&released),
             "{} was released as {released}; raise the version in Cargo.toml",
@@ -18,6 +16,6 @@ fn the_version_is_higher_than_that_of_every_release() {
 }
 
 fn numbers(version: &str) -> Vec<u32> {
-    let parts = version.trim().split(['.', '-']).take(3);
+    let parts = version.split(['.', '-']).take(3);
     parts.map(|part| part.parse().unwrap()).collect()
 }

@@ -7,10 +7,7 @@ use std::{
 
 use holdfast_client::{Client, ClientOptions, Context, NodeId};
 use holdfast_server::identity::{CertificateAuthority, NodeKey, authority::to_pem};
-use holdfast_tests::{
-    harness::{binaries, wait},
-    releases::Release,
-};
+use holdfast_tests::harness::{binaries, wait};
 
 use super::machine::{KIT, Machine, TIMEOUT, USER};
 
@@ -241,24 +238,6 @@ async fn only_the_node_renews_the_identity() {
     wait::until_true("the renewal", TIMEOUT, is_renewed)
         .await
         .unwrap();
-}
-
-#[tokio::test]
-#[ignore = "nightly: needs root, and builds earlier releases"]
-async fn an_older_member_leads_to_an_error() {
-    let mut old = Machine::new();
-    let kvd = Release("c8c4945".to_owned()).program("kvd");
-    old.ok(&format!(
-        "{} init --dir node --listen {}",
-        kvd.display(),
-        old.address
-    ))
-    .await;
-    old.node = Some(old.spawn(&format!("{} run --dir node", kvd.display()), "node.log"));
-    let n2 = Machine::joined("n2", &old.token("voter").await).await;
-    n2.run("kvctl list")
-        .await
-        .fails(1, &["n1 runs an older version"]);
 }
 
 /// Writes until the watch on `watcher` shows it, because a watch does not say when it has begun.
