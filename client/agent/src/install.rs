@@ -21,6 +21,7 @@ mod desired;
 mod diff;
 mod drift;
 mod foreign;
+pub(crate) mod migrate;
 mod own_folders;
 mod record;
 mod single_files;

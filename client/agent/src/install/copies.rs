@@ -19,10 +19,10 @@ use super::{copy_key::CopyKey, desired::digest, now_ms};
 /// The copies of one set.
 #[derive(Clone)]
 pub(crate) struct Copies {
-    /// Its private key opens the copies of earlier releases.
-    client: Client,
-    key: CopyKey,
-    folder: PathBuf,
+    /// Its private key opens the copies that are not [migrated](super::migrate::copies) yet.
+    pub(super) client: Client,
+    pub(super) key: CopyKey,
+    pub(super) folder: PathBuf,
 }
 
 /// Where a copy is from.
@@ -165,28 +165,6 @@ impl Copies {
         let mut parts = plaintext.expose().splitn(2, |byte| *byte == b'\n');
         let original = serde_json::from_slice(parts.next().unwrap_or_default())?;
         Ok((original, parts.next().unwrap_or_default().to_vec().into()))
-    }
-
-    /// Encrypts the copies of earlier releases with their own key, while the agent still has the identity that opens them.
-    pub(crate) fn migrate(&self) -> io::Result<()> {
-        for id in self.ids() {
-            let path = self.folder.join(id);
-            let Ok(plaintext) = self.client.open_local_data(&guarded_fs::read(&path)?) else {
-                continue;
-            };
-            // The time tells which copies are pruned.
-            let modified = fs::metadata(&path)?.modified()?;
-            replace_file(
-                guarded_fs::entry(&path)?,
-                &self.key.seal(plaintext.expose())?,
-                0o600,
-            )?;
-            fs::File::options()
-                .write(true)
-                .open(guarded_fs::entry(&path)?)?
-                .set_modified(modified)?;
-        }
-        Ok(())
     }
 
     pub(crate) fn remove(&self, id: &str) -> io::Result<()> {

@@ -3,8 +3,6 @@
 //! One JSON file per set, replaced atomically. Of files with secrets it contains the redacted text only. A lock
 //! ensures that only one agent manages a set.
 
-mod released;
-
 use std::{
     collections::BTreeMap,
     fs::{File, TryLockError},
@@ -18,7 +16,7 @@ use holdfast_os::{AccountId, Replacement, modes, write_options};
 use holdfast_plan::set::{Memory, SLOTS, Slot};
 use serde::{Deserialize, Serialize};
 
-use super::{DesiredSet, SecretVersions, own_folders::is_writable_by_others};
+use super::{DesiredSet, SecretVersions, migrate, own_folders::is_writable_by_others};
 use crate::{
     certificate::CertificateSummary,
     settings::{Layout, SetName},
@@ -39,7 +37,7 @@ pub(crate) struct Record {
     /// What the planner must know after a crash.
     #[serde(default)]
     pub(crate) memory: Memory,
-    /// The recipe of the first slot of the shelf. The recipes are split as earlier releases expect them.
+    /// The recipe of the first slot of the shelf. Stored records split the recipes into these three fields.
     #[serde(flatten)]
     first_recipe: Recipe,
     #[serde(default, rename = "recent")]
@@ -378,7 +376,7 @@ impl RecordFile {
             }
         };
         match serde_json::from_slice::<Record>(&text) {
-            Ok(record) if record.format == FORMAT => released::migrate(record, &text),
+            Ok(record) if record.format == FORMAT => migrate::record(record, &text),
             Ok(record) => {
                 let format = record.format;
                 tracing::warn!(path = %path.display(), format, "the record of a set has an unsupported format");

@@ -86,7 +86,7 @@ impl Executor {
     ) -> Result<Self, RecordError> {
         let journal = Journal::open(state, &context.settings)?;
         let copies = context.copies.clone();
-        if let Err(why) = blocking(move || copies.migrate()).await {
+        if let Err(why) = blocking(move || install::migrate::copies(&copies)).await {
             tracing::warn!(set = %context.settings.name, why, "the copies still depend on the agent's identity");
         }
         let served = journal.last_run().and_then(|run| run.served.clone());

@@ -1,11 +1,15 @@
-//! Reads the rejection and the edits that are set aside from the record of an earlier release. Its kept files need no migration,
-//! and none counts as proven.
+//! Converts what earlier releases have left in the state folder: the records of sets, and the copies of replaced files.
 
+use std::{fs, io};
+
+use holdfast_client::guarded_fs;
+use holdfast_os::replace_file;
 use holdfast_plan::set::{Case, Digest, EditKind, Search, Symptom};
 use serde::Deserialize;
 
-use super::Record;
+use super::{Copies, Record};
 
+/// The fields of a record that only earlier releases write.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Released {
@@ -38,8 +42,10 @@ struct Rejection {
     is_second_step: bool,
 }
 
-/// `record` was read from `text`. If the agent had not gone back yet, the next failure begins a search.
-pub(super) fn migrate(mut record: Record, text: &[u8]) -> Record {
+/// Adds the rejection and the edits that are set aside. `record` was read from `text`.
+///
+/// Kept files need no migration, and none counts as proven. If the agent had not gone back yet, the next failure begins a search.
+pub(super) fn record(mut record: Record, text: &[u8]) -> Record {
     let released: Released = serde_json::from_slice(text).unwrap_or_default();
     if released.memory.edits.are_aside && !record.aside.is_empty() {
         record.memory.edits.kind = EditKind::Returning(record.aside.keys().cloned().collect());
@@ -66,6 +72,25 @@ pub(super) fn migrate(mut record: Record, text: &[u8]) -> Record {
     record
 }
 
+/// Encrypts the copies with their own key, while the agent still has the identity that opens them.
+pub(crate) fn copies(copies: &Copies) -> io::Result<()> {
+    for id in copies.ids() {
+        let path = copies.folder.join(id);
+        let Ok(plaintext) = copies.client.open_local_data(&guarded_fs::read(&path)?) else {
+            continue;
+        };
+        // The time tells which copies are pruned.
+        let modified = fs::metadata(&path)?.modified()?;
+        let sealed = copies.key.seal(plaintext.expose())?;
+        replace_file(guarded_fs::entry(&path)?, &sealed, 0o600)?;
+        fs::File::options()
+            .write(true)
+            .open(guarded_fs::entry(&path)?)?
+            .set_modified(modified)?;
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -79,7 +104,7 @@ mod tests {
             let text =
                 json!({ "format": 1, "serial": 3, "aside": { "/etc/a": null }, "memory": memory })
                     .to_string();
-            let memory = migrate(serde_json::from_str(&text).unwrap(), text.as_bytes()).memory;
+            let memory = record(serde_json::from_str(&text).unwrap(), text.as_bytes()).memory;
             assert_eq!(memory.edits.kind.returns("/etc/a"), are_aside);
         }
     }
@@ -93,7 +118,7 @@ mod tests {
             let installed = json!({ "serial": 3, "revision": 5, "digest": good, "keys": 1, "at_ms": 0, "files": [] });
             let text = json!({ "format": 1, "serial": 3, "installed": installed, field: value })
                 .to_string();
-            let memory = migrate(serde_json::from_str(&text).unwrap(), text.as_bytes()).memory;
+            let memory = record(serde_json::from_str(&text).unwrap(), text.as_bytes()).memory;
             let case = Case::new(bad, 7, Symptom::Service, "it ended".to_owned());
             assert_eq!(memory.search, Search::Rejected(case, good));
             assert_eq!(memory.last_stored, [Some(bad), Some(good)]);
