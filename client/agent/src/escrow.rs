@@ -268,8 +268,7 @@ impl Escrow {
         };
         let next = record.next.as_ref();
         let waited = next.map_or(Duration::ZERO, |it| age(it.since_ms, SystemTime::now()));
-        // Nodes of earlier releases cannot keep a secret that waits.
-        let can_wait = response.heard_at_ms != 0 && waited < self.settings.backup_wait();
+        let can_wait = waited < self.settings.backup_wait();
         if !can_wait || is_known && response.next_is_backed_up {
             tracing::info!(name = self.settings.name, "replacing an old secret");
             return Ok(Some((key, secret)));

@@ -67,8 +67,6 @@ struct Activity {
     /// When its guard stops it, unless the lease is renewed.
     stop_at: BootTime,
     hook_failure: Option<String>,
-    /// Whether its guard is of a release without maintenance.
-    has_old_guard: bool,
 }
 
 impl Services {

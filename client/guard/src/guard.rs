@@ -148,7 +148,6 @@ impl Guard {
         let shared = Shared {
             plan: Arc::default(),
             report: watch::Sender::new(Report {
-                can_disarm: true,
                 ..Report::default()
             }),
             orders,

@@ -54,8 +54,6 @@ pub struct Report {
     pub cause: Option<Cause>,
     /// Whether no process of the service is left.
     pub is_done: bool,
-    /// Guards of earlier releases ignore that order.
-    pub can_disarm: bool,
     /// Set while it is disarmed: it acts as if a lease of this length had just been renewed.
     pub disarmed: Option<Duration>,
 }

@@ -3,7 +3,6 @@
 mod doubts;
 mod mishaps;
 mod model;
-mod upgrade;
 mod years;
 
 use std::{fs, path::Path, process::Command};

@@ -3,13 +3,10 @@
 use std::{fs, path::PathBuf};
 
 use holdfast_client::{Client, ClientOptions, Context};
-use holdfast_tests::{
-    harness::{
-        Agent, Cluster, binaries,
-        program::{self, kvctl},
-        wait,
-    },
-    releases::Release,
+use holdfast_tests::harness::{
+    Agent, Cluster, binaries,
+    program::{self, kvctl},
+    wait,
 };
 
 use super::{TIMEOUT, one_node, put, until};
@@ -98,40 +95,4 @@ async fn clients_remember_the_members() {
     let revision = put(&client, &[("a/key", "new")]).await;
     let kept = lazy().kept_mirror("a/", &cache).open().await.unwrap();
     assert!(kept.mirror().wait_for(revision, TIMEOUT).await);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "nightly: builds earlier releases"]
-async fn bulk_commands_work_through_agents_of_earlier_releases() {
-    let (cluster, client) = one_node().await;
-    put(&client, &[("app/mode", "first")]).await;
-    put(&client, &[("app/mode", "second")]).await;
-    let user = rustix::process::geteuid().as_raw();
-    let socket =
-        format!("[socket]\npath = 'sock'\n[[socket.allow]]\nuser = {user}\nprefixes = ['app/']\n");
-    for release in Release::all() {
-        let mut agent = Agent::new(&cluster, &release.0, &socket).unwrap();
-        agent
-            .start_program(&release.program("kvagent"), &[])
-            .unwrap();
-        for line in [
-            "list app/",
-            "export app/ --format env",
-            "diff --prefix app/ 1 2",
-        ] {
-            let shows = || async {
-                let mut command = tokio::process::Command::new(binaries::kvctl());
-                command
-                    .arg("--agent")
-                    .arg(agent.join("sock"))
-                    .args(line.split(' '));
-                program::run(&mut command)
-                    .await
-                    .stdout
-                    .contains("mode")
-                    .then_some(())
-            };
-            wait::until(line, TIMEOUT, shows).await.unwrap();
-        }
-    }
 }

@@ -233,18 +233,9 @@ fn is_working(report: &Report) -> bool {
         && !report.items.iter().any(|it| it.failed)
 }
 
-/// For an agent of an earlier release, these are the files that have worked for a moment.
 fn proven_revision(entry: &FleetEntry) -> Option<u64> {
-    if let Some(proven) = ItemKind::Proven.find(&entry.report.items) {
-        return proven.result.parse().ok();
-    }
-    let unchanged = Duration::from_millis(
-        entry
-            .heard_at
-            .as_millis()
-            .saturating_sub(entry.since.as_millis()),
-    );
-    (unchanged + entry.heard >= RELEASED_PROOF_TIME).then_some(entry.report.revision)
+    let proven = ItemKind::Proven.find(&entry.report.items)?;
+    proven.result.parse().ok()
 }
 
 async fn control<T: Send + 'static>(
@@ -342,6 +333,5 @@ const START_RESOURCES: &str = "$own | Start-ClusterResource; $online = $env:HOLD
 const START_TRIAL: Duration = Duration::from_secs(2);
 /// For earlier files to return, or for Windows to restart the agent. Later, the service may run on another node.
 const RECOVERY_TIME: Duration = Duration::from_secs(15);
-const RELEASED_PROOF_TIME: Duration = Duration::from_secs(10);
 const LIST_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use futures::FutureExt as _;
 use holdfast_client::{Client, LeaseId, WatchItem, WatchOptions, WriteError};
 use holdfast_guard::{BootTime, Deadline, Guarded};
-use holdfast_model::{cluster_version, service::Service};
+use holdfast_model::service::Service;
 use holdfast_plan::service::{self, Event};
 use parking_lot::Mutex;
 use tokio::{
@@ -155,18 +155,6 @@ impl Candidate {
         let mut complaint = Complaint::default();
         loop {
             let granting = async {
-                // An identity without a role learns nothing, and is refused below.
-                let info = self
-                    .client
-                    .cluster()
-                    .info()
-                    .await
-                    .map_err(|error| chain(&error))?;
-                if !info.name.is_empty() && info.version < cluster_version::SERVICES {
-                    return Err(
-                        "older nodes cannot protect a service; update every node first".to_owned(),
-                    );
-                }
                 self.client
                     .services()
                     .get(&self.settings.name)

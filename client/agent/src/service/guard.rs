@@ -22,7 +22,7 @@ pub(super) struct Plan {
     #[serde(default)]
     more_units: Vec<String>,
     pub(super) program: ProgramPlan,
-    /// The first address, which is all that guards of earlier releases read.
+    /// The first address. It has its own field, because a guard that outlives an upgrade returns its plan in this form.
     address: Option<FloatingAddress>,
     #[serde(default)]
     more_addresses: Vec<FloatingAddress>,

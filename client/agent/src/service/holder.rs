@@ -69,7 +69,7 @@ impl<'a> Holder<'a> {
         if let Some((guard, plan)) = adopted {
             running
                 .guard
-                .push(async move { self.supervise(guard, &plan, true).await }.boxed());
+                .push(async move { self.supervise(guard, &plan).await }.boxed());
         }
         let mut orders = candidate.link.orders.lock().await;
         let mut reports = candidate.link.report.clone();
@@ -187,7 +187,7 @@ impl<'a> Holder<'a> {
         }
         let plan = Plan::new(self.session, token);
         match self.candidate.launcher.launch(&plan, deadline).await {
-            Ok(guard) => self.supervise(guard, &plan, false).await,
+            Ok(guard) => self.supervise(guard, &plan).await,
             Err(error) => self
                 .candidate
                 .link
@@ -196,7 +196,7 @@ impl<'a> Holder<'a> {
     }
 
     /// Returns when the guard is done. A guard that fails or stops by itself is followed up without the planner.
-    async fn supervise(&self, guard: Guarded, plan: &Plan, is_adopted: bool) {
+    async fn supervise(&self, guard: Guarded, plan: &Plan) {
         let Candidate {
             settings,
             launcher,
@@ -204,9 +204,6 @@ impl<'a> Holder<'a> {
             link,
             ..
         } = self.candidate;
-        activity.send_modify(|activity| {
-            activity.has_old_guard = is_adopted && !guard.report().can_disarm
-        });
         let extending = async {
             let mut renewals = self.session.deadline.subscribe();
             while let Some(deadline) = self.session.permitted() {
@@ -243,7 +240,7 @@ impl<'a> Holder<'a> {
             }
         };
         tokio::select! {
-            () = running => activity.send_modify(|activity| activity.has_old_guard = false),
+            () = running => {}
             never = extending => never,
             never = remembering => match never {},
         }

@@ -5,7 +5,6 @@
 
 use holdfast_guard::{Deadline, Guarded};
 use holdfast_model::{
-    cluster_version,
     lease::certain_time,
     service::{Event, Maintenance, Service, Stage, Step},
 };
@@ -19,12 +18,12 @@ impl Session<'_> {
     pub(super) async fn obey_maintenance(&self, token: u64, guard: Option<&Guarded>) -> ! {
         let mut complaint = Complaint::default();
         let disarmed = || guard.filter(|guard| guard.report().disarmed.is_some());
-        let armed = || guard.filter(|guard| guard.report().can_disarm && disarmed().is_none());
+        let armed = || guard.filter(|guard| guard.report().disarmed.is_none());
         loop {
             let service = self.until(Instant::now(), |view| {
                 let is_due = match view.service.stage() {
                     None => disarmed().is_some(),
-                    Some(Stage::Beginning) => guard.is_none_or(|guard| guard.report().can_disarm),
+                    Some(Stage::Beginning) => true,
                     Some(Stage::Disarmed) => armed().is_some(),
                     // With an old deadline, the guard would stop the service.
                     Some(Stage::Ending) => self.is_renewed(),
@@ -40,12 +39,6 @@ impl Session<'_> {
                 }
                 Step::Armed
             } else {
-                // An older node may have stored the request, and would not enforce it.
-                let info = self.candidate.client.cluster().info().await;
-                if !info.is_ok_and(|info| info.version >= cluster_version::MAINTENANCE) {
-                    sleep(POLL_INTERVAL).await;
-                    continue;
-                }
                 if let Some(guard) = armed() {
                     guard
                         .disarm(certain_time(self.candidate.settings.lease.get()))

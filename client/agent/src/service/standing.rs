@@ -102,7 +102,7 @@ impl Session<'_> {
                     hook_failure: activity.hook_failure,
                     refused_set: report.refused_set,
                     can_stop: true,
-                    can_disarm: !activity.has_old_guard,
+                    can_disarm: true,
                     continues_without_quorum: settings.without_quorum == WithoutQuorum::Continue,
                     addresses: settings.addresses.iter().map(|it| it.ip).collect(),
                 };

@@ -25,7 +25,7 @@ impl NewerAnswers {
         answer: &Snapshot,
     ) {
         let key = (prefix.to_owned(), reveals);
-        // Large secrets, and those of nodes of earlier releases, are not part of an answer.
+        // Large secrets are not part of an answer.
         let is_complete = !reveals
             || answer
                 .entries

@@ -138,7 +138,7 @@ async fn confirm(shared: Arc<Shared>, batch: Vec<(v1::FolderCopy, Waiting)>) {
                 drop(read.send(Err(status.clone())));
             }
         }
-        // As from a node of an earlier release. Each read then gets its own answer or error.
+        // Each read then gets its own answer or error.
         Err(_) => {}
     }
 }

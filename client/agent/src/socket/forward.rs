@@ -185,16 +185,7 @@ pub(super) async fn reveal_for(
 ) -> Result<Response<Bytes>, Status> {
     name_caller(&mut request, caller);
     let message = request.encode_to_vec().into();
-    let mut response = send_unless_offline(shared, path, message, is_local, timeout).await;
-    let has_checked = |response: &Response<Bytes>| {
-        v1::RevealResponse::decode(response.get_ref().clone())
-            .is_ok_and(|it| it.reason_is_generated)
-    };
-    if request.reason_is_generated && response.as_ref().is_ok_and(|it| !has_checked(it)) {
-        response = check_reason_is_optional(shared, &request, timeout)
-            .await
-            .and(response);
-    }
+    let response = send_unless_offline(shared, path, message, is_local, timeout).await;
     match response {
         Ok(response) => Ok(response),
         Err(NotForwarded::Refused(status)) => Err(server_error(&status)),
@@ -213,40 +204,6 @@ pub(super) async fn reveal_for(
             Err(failed(shared, error, false, alternative.to_owned()))
         }
     }
-}
-
-/// Fails if the policy requires a reason. Nodes of earlier releases take the caller's name, which the agent adds, for one.
-async fn check_reason_is_optional(
-    shared: &Shared,
-    request: &v1::RevealRequest,
-    timeout: Duration,
-) -> Result<(), NotForwarded> {
-    let question = v1::CanRequest {
-        capability: v1::Capability::Reveal.into(),
-        range: Some(v1::KeyRange {
-            key: request.key.clone(),
-            end: Bytes::new(),
-        }),
-        ..v1::CanRequest::default()
-    };
-    let how = Forwarding {
-        to_leader: false,
-        is_local: false,
-        waits: false,
-        is_isolated: false,
-        timeout,
-    };
-    let path = PathAndQuery::from_static("/holdfast.v1.Access/Can");
-    let response = send(shared, &path, question.encode_to_vec().into(), how).await?;
-    match v1::CanResponse::decode(response.into_inner()) {
-        Ok(response) if !response.reason_required => Ok(()),
-        _ => Err(NotForwarded::Refused(reason_required())),
-    }
-}
-
-pub(super) fn reason_required() -> Status {
-    let why = "this secret needs a reason, because a rule that allows the agent of this node to open secrets requires one";
-    Reason::ReasonRequired.status(why)
 }
 
 /// Sends a read to a server. If local consistency suffices, it fails fast, so that a mirror can be used instead.

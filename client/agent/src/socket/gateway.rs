@@ -46,7 +46,7 @@ pub(crate) struct Query<'a> {
     /// 0 is the newest.
     pub(crate) revision: u64,
     pub(crate) keys_only: bool,
-    /// Whether keys in deeper folders are needed. Mirrors and nodes of earlier releases always return them.
+    /// Whether keys in deeper folders are needed. Mirrors always return them.
     pub(crate) is_recursive: bool,
     /// Also reveal the secrets of these layers, in the name of this caller, as far as that needs no further call.
     pub(crate) reveal_for: Option<(&'a str, &'a Selector)>,
@@ -65,7 +65,7 @@ enum Source {
 pub(crate) struct Snapshot {
     pub(crate) entries: Vec<v1::Entry>,
     pub(crate) revision: u64,
-    /// Of a key directly below the prefix. Mirrors and nodes of earlier releases know none.
+    /// Of a key directly below the prefix. Mirrors know none.
     pub(crate) last_deletion: Option<v1::Entry>,
     /// Mirrors know no skips.
     pub(crate) versions: FolderVersions,
@@ -270,7 +270,6 @@ impl Gateway {
         }
     }
 
-    /// The response is empty for a node of an earlier release.
     async fn reveal_folder(
         &self,
         folder: Bytes,
@@ -280,15 +279,12 @@ impl Gateway {
             folder,
             generated_reason: caller.to_owned(),
         };
-        let response = self.call("/holdfast.v1.Secrets/RevealFolder", request);
-        Ok(response.await?.unwrap_or_default())
+        self.call("/holdfast.v1.Secrets/RevealFolder", request)
+            .await
     }
 
-    /// Needs a quorum. `None` from a node of an earlier release.
-    pub(crate) async fn history(
-        &self,
-        prefix: &str,
-    ) -> Result<Option<v1::FolderHistoryResponse>, Status> {
+    /// Needs a quorum.
+    pub(crate) async fn history(&self, prefix: &str) -> Result<v1::FolderHistoryResponse, Status> {
         let folder = prefix.to_owned().into();
         self.call(
             "/holdfast.v1.Secrets/FolderHistory",
@@ -302,25 +298,20 @@ impl Gateway {
         self.shared.mirrors.changes()
     }
 
-    /// Needs a quorum. `None` from a node of an earlier release.
-    pub(crate) async fn versions(&self) -> Result<Option<FolderVersions>, Status> {
+    /// Needs a quorum.
+    pub(crate) async fn versions(&self) -> Result<FolderVersions, Status> {
         let nothing = v1::ConfirmFoldersRequest::default();
-        let response: Option<v1::ConfirmFoldersResponse> =
-            self.call(confirmation::METHOD, nothing).await?;
-        Ok(response.map(|response| response.version_skips.into()))
+        let response: v1::ConfirmFoldersResponse = self.call(confirmation::METHOD, nothing).await?;
+        Ok(response.version_skips.into())
     }
 
-    /// `None` if the node lacks the method.
     async fn call<M: Message + Default>(
         &self,
         method: &'static str,
         request: impl Message,
-    ) -> Result<Option<M>, Status> {
+    ) -> Result<M, Status> {
         let (path, message) = (PathAndQuery::from_static(method), request.encode_to_vec());
-        match forward::forward(&self.shared, &path, Route::Read, message.into(), TIMEOUT).await {
-            Err(status) if status.code() == Code::Unimplemented => Ok(None),
-            response => decode(response?).map(Some),
-        }
+        decode(forward::forward(&self.shared, &path, Route::Read, message.into(), TIMEOUT).await?)
     }
 }
 

@@ -5,7 +5,7 @@
 //! 2. The caller was authorized before.
 
 use bytes::Bytes;
-use holdfast_client::{Entry, Mirror, MirrorView, forward::to_wire};
+use holdfast_client::{Entry, Mirror, MirrorView, Value, forward::to_wire};
 use holdfast_proto::{KeyRange, reason::Reason, v1};
 use prost::Message as _;
 use tonic::Status;
@@ -13,7 +13,6 @@ use tonic::Status;
 use super::{
     Shared,
     access::shown,
-    forward,
     mirrors::Freshness,
     reachability::{show_age, show_last_error},
 };
@@ -62,7 +61,9 @@ pub(super) fn range(
         }
         let mut wire = to_wire(entry);
         if request.keys_only {
-            wire.value = None;
+            // As from a server, a secret keeps its kind, so that clients can tell it.
+            let kind = entry.is_secret().then(|| Value::Sealed(Default::default()));
+            wire.value = kind.map(Into::into);
         }
         bytes += wire.encoded_len();
         response.entries.push(wire);
@@ -96,7 +97,8 @@ pub(super) fn reveal(
     };
     let cached = cached.ok_or_else(none)?;
     if request.reason_is_generated && versions().any(|it| it.needs_reason()) {
-        return Err(forward::reason_required());
+        let why = "this secret needs a reason, because a rule that allows the agent of this node to open secrets requires one";
+        return Err(Reason::ReasonRequired.status(why));
     }
     tracing::info!(
         key = shown(&key),

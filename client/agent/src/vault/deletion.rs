@@ -111,10 +111,7 @@ impl Call<'_> {
 
     /// The keys, also deleted ones, with a version that is not destroyed.
     async fn readable_secrets(&self) -> Result<Vec<Bytes>, Failure> {
-        let history = self.api.gateway.history(&self.prefix).await?;
-        history.map(|history| history.secrets).ok_or_else(|| {
-            Failure::invalid("update every node to destroy a path; nothing was changed")
-        })
+        Ok(self.api.gateway.history(&self.prefix).await?.secrets)
     }
 
     /// Fails unless the agent may destroy all these secrets, so that a missing right stops no request halfway.

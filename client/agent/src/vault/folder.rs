@@ -174,7 +174,7 @@ pub(super) fn plain_json(value: &Value) -> Json {
     }
 }
 
-/// A secret of the type of a field. Its bytes are those that agents of earlier releases expect.
+/// A secret of the type of a field. Its bytes are the text, or else the JSON.
 pub(super) fn typed_secret(json: &Json) -> Secret {
     let secret_type = match json {
         Json::String(text) => return Secret::from(text.clone()).with_type(SecretType::Text),
@@ -201,24 +201,13 @@ pub(super) fn secret_json(part: &str, entry: &v1::Entry, secret: &Secret) -> Jso
     })
 }
 
+/// The note of an untyped secret may end with the fields that are no text, or with the texts that look like JSON.
 fn is_json_by_note(part: &str, entry: &v1::Entry) -> bool {
     let is_listed = |marker| {
         let parts: Vec<String> = serde_json::from_str(entry.note.split_once(marker)?.1).ok()?;
         Some(parts.iter().any(|other| other == part))
     };
     is_listed(JSON_FIELDS) == Some(true) || is_listed(TEXT_FIELDS) == Some(false)
-}
-
-/// The end of a note, for agents and nodes of earlier releases, which know no types.
-/// It lists the secrets that are no text, or the texts that look like them.
-pub(super) fn note_of_types(json_fields: Vec<String>, similar_texts: Vec<String>) -> String {
-    match json_fields.len() {
-        0 => String::new(),
-        count if count <= similar_texts.len() => {
-            format!("{JSON_FIELDS}{}", Json::from(json_fields))
-        }
-        _ => format!("{TEXT_FIELDS}{}", Json::from(similar_texts)),
-    }
 }
 
 const JSON_FIELDS: &str = "; JSON: ";

@@ -277,4 +277,4 @@ impl Call<'_> {
     }
 }
 
-pub(super) const MAX_CONCURRENT_CALLS: usize = 16;
+const MAX_CONCURRENT_CALLS: usize = 16;

@@ -1,16 +1,14 @@
 //! The versions of a path.
 
-use std::{cmp::Reverse, collections::BTreeMap};
+use std::collections::BTreeMap;
 
-use futures::future;
-use holdfast_client::{HistoryOptions, Revision};
-use holdfast_proto::v1::{self, FolderVersion};
+use holdfast_proto::v1::FolderVersion;
 use http::StatusCode;
 use serde_json::{Map, Value as Json, json};
 
 use super::{
     folder::{self, Folder},
-    kv::{Call, MAX_CONCURRENT_CALLS},
+    kv::Call,
     reply::{Failure, Reply},
 };
 use crate::socket::Query;
@@ -74,70 +72,39 @@ impl Call<'_> {
             ..self.query()
         };
         let current = self.folder(query).await?;
-        let history = if current.is_stale {
-            None
+        if current.is_stale {
+            let versions = newest_writes(&current);
+            return Ok(History { current, versions });
+        }
+        let history = self.api.gateway.history(&self.prefix).await?;
+        let is_gone = current.changed == 0
+            && history.secrets.is_empty()
+            && history.versions.iter().any(|it| it.destroyed);
+        let versions = if is_gone {
+            Vec::new()
         } else {
-            self.api.gateway.history(&self.prefix).await?
-        };
-        let is_gone = |history: &v1::FolderHistoryResponse| {
-            current.changed == 0
-                && history.secrets.is_empty()
-                && history.versions.iter().any(|it| it.destroyed)
-        };
-        let versions = match history {
-            Some(history) if !is_gone(&history) => history.versions,
-            None if current.changed > 0 => self.versions_of_fields(&current).await?,
-            _ => Vec::new(),
+            history.versions
         };
         Ok(History { current, versions })
     }
+}
 
-    /// For nodes of earlier releases: the latest writes of the present fields and of the last deleted one.
-    /// Without servers, only the newest.
-    async fn versions_of_fields(&self, folder: &Folder) -> Result<Vec<FolderVersion>, Failure> {
-        let mut entries: Vec<_> = folder.entries().collect();
-        let mut times: BTreeMap<_, _> = entries
-            .iter()
-            .map(|entry| (entry.modified, entry.at_ms))
-            .collect();
-        times.insert(folder.changed, folder.at_ms);
-        // Clients poll this, so it takes one more round trip however many fields there are.
-        entries.retain(|entry| entry.version > 1);
-        entries.extend(&folder.last_deletion);
-        entries.sort_by_key(|entry| Reverse(entry.modified));
-        entries.truncate(if folder.is_stale {
-            0
-        } else {
-            MAX_CONCURRENT_CALLS
-        });
-        let older =
-            future::try_join_all(entries.into_iter().map(|entry| self.older_versions(entry)));
-        times.extend(older.await?.concat());
-        let version = |(revision, at_ms)| FolderVersion {
-            revision,
-            at_ms,
-            ..FolderVersion::default()
-        };
-        Ok(times.into_iter().map(version).collect())
+/// The versions that are known without a quorum: the last write of each field, and the last change of the path.
+fn newest_writes(folder: &Folder) -> Vec<FolderVersion> {
+    if folder.changed == 0 {
+        return Vec::new();
     }
-
-    /// The revisions and times of the writes before this one.
-    async fn older_versions(&self, entry: &v1::Entry) -> Result<Vec<(u64, u64)>, Failure> {
-        let options = HistoryOptions {
-            limit: MAX_VERSIONS as u64,
-            before: Revision::new(entry.modified),
-            ..HistoryOptions::default()
-        };
-        let history = self
-            .api
-            .client
-            .key_history(folder::key_of(entry)?, options)
-            .await?;
-        let written = history.versions.into_iter().filter(|it| !it.deleted);
-        Ok(written
-            .map(|it| (it.entry.modified.get(), it.entry.at.as_millis()))
-            .collect())
-    }
+    let mut times: BTreeMap<_, _> = folder
+        .entries()
+        .map(|entry| (entry.modified, entry.at_ms))
+        .collect();
+    times.insert(folder.changed, folder.at_ms);
+    let version = |(revision, at_ms)| FolderVersion {
+        revision,
+        at_ms,
+        ..FolderVersion::default()
+    };
+    times.into_iter().map(version).collect()
 }
 
 fn describe(version: &FolderVersion, of: &Folder) -> Json {

@@ -58,7 +58,7 @@ pub(super) fn maintain(api: Arc<Api>) -> impl Future<Output = ()> {
             let refresh = async {
                 let (revisions, began) = (api.gateway.mirrored_revisions(), Instant::now());
                 let answer = api.gateway.versions().await;
-                if let Ok(Some(versions)) = &answer {
+                if let Ok(versions) = &answer {
                     api.versions.set(versions);
                 }
                 // Mirrors that have changed may have followed the cluster into an older state.

@@ -3,11 +3,8 @@
 //! A leased key is not a stored setting: it is never written or restored, and deleted only by a patch that names it.
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
-use holdfast_client::{
-    Key, Operation as Step, Secret, Transaction, Value, limits, secret::SecretType,
-};
+use holdfast_client::{Key, Operation as Step, Secret, Transaction, Value, secret::SecretType};
 use holdfast_formats::key_part;
-use holdfast_model::cluster_version::SECRET_TYPES;
 use holdfast_proto::{Backoff, v1};
 use serde_json::{Map, Value as Json};
 
@@ -36,10 +33,6 @@ pub(super) enum Change<'a> {
 struct Plan {
     steps: Vec<Step>,
     secrets: Vec<(Key, Secret)>,
-    /// The secrets that are no text.
-    json_fields: Vec<String>,
-    /// The secrets whose text is also valid JSON.
-    similar_texts: Vec<String>,
 }
 
 pub(super) async fn apply_body(
@@ -110,8 +103,6 @@ pub(super) async fn apply(
         }
         let plan = Plan::of(call, &folder, change).await?;
         let is_needless = plan.steps.is_empty() && plan.secrets.is_empty();
-        let types = folder::note_of_types(plan.json_fields, plan.similar_texts);
-        let note = note_with_types(call, &types).await?;
         // Only a conflict makes it worth looking at the keys of deeper paths.
         let mirrored = (attempt > 0)
             .then(|| api.gateway.mirrored(&call.prefix))
@@ -121,7 +112,7 @@ pub(super) async fn apply(
         let done = api
             .client
             .secrets()
-            .transact(transaction, plan.secrets, note)
+            .transact(transaction, plan.secrets, call.note())
             .await?;
         let now_ms = jiff::Timestamp::now().as_millisecond().cast_unsigned();
         match change {
@@ -137,21 +128,6 @@ pub(super) async fn apply(
     Err(Failure::unavailable(
         "other clients kept changing keys below this path; nothing was written, try again",
     ))
-}
-
-/// The types are left out if they do not fit, and the cluster stores them with the secrets.
-async fn note_with_types(call: &Call<'_>, types: &str) -> Result<String, Failure> {
-    let note = call.note() + types;
-    if note.len() <= limits::NOTE_BYTES {
-        return Ok(note);
-    }
-    if call.api.client.cluster().info().await?.version >= SECRET_TYPES {
-        Ok(call.note())
-    } else {
-        Err(Failure::invalid(
-            "too many fields are no strings, and too many strings look like them; update every node, or write all as strings",
-        ))
-    }
 }
 
 impl Plan {
@@ -210,22 +186,10 @@ impl Plan {
                 if secret.secret_type() == SecretType::Untyped && !json.is_string() {
                     secret = folder::typed_secret(&json);
                 }
-                plan.note_type(part, &json);
                 plan.secrets.push((key_of(entry)?, secret));
             }
         }
         Ok(plan)
-    }
-
-    fn note_type(&mut self, part: &str, json: &Json) {
-        match json
-            .as_str()
-            .map(serde_json::from_str::<serde::de::IgnoredAny>)
-        {
-            None => self.json_fields.push(part.to_owned()),
-            Some(Ok(_)) => self.similar_texts.push(part.to_owned()),
-            Some(Err(_)) => {}
-        }
     }
 
     /// A parameter stays one, with its type. New fields are secrets.
@@ -275,7 +239,6 @@ impl Plan {
                     Some(bytes) => Secret::from(bytes).with_type(SecretType::Bytes),
                     None => folder::typed_secret(&json),
                 };
-                self.note_type(part, &json);
                 self.secrets.push((key, secret));
             }
         }

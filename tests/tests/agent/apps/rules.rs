@@ -243,23 +243,14 @@ async fn a_spare_whose_full_disk_keeps_it_from_a_change_is_not_ready() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "nightly: builds earlier releases"]
-async fn an_agent_without_the_planner_shares_a_service_with_this_one() {
-    let said = share_a_service_with("98169db8").await;
-    assert!(
-        said.contains("n2 has an agent of an earlier release"),
-        "{said}"
-    );
+async fn the_records_of_earlier_agents_open_after_an_upgrade() {
+    for release in ["98169db8", "1675f85f"] {
+        upgrade_the_agent_of(release).await;
+    }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "nightly: builds earlier releases"]
-async fn an_agent_without_the_search_shares_a_service_with_this_one() {
-    let said = share_a_service_with("1675f85f").await;
-    assert!(said.contains("has started with the files"), "{said}");
-}
-
-/// Returns what `push --restart` says while the released agent runs the service.
-async fn share_a_service_with(release: &str) -> String {
+/// The agent of this release writes the state folder of the second machine, and runs its service.
+async fn upgrade_the_agent_of(release: &str) {
     let (_cluster, first, mut second) =
         attached(&["--capture", "--failover", "--exec", SERVICE]).await;
     until_running_on(&first).await;
@@ -271,13 +262,10 @@ async fn share_a_service_with(release: &str) -> String {
         .arg(second.settings())
         .env("ROOT", &second.root);
     second.agent = Some(Process::spawn(&mut released, &second.root.join("agent.log")).unwrap());
-
-    first.app("push", &["--restart"]).await.success();
     first.write("a", "2");
     second.until_file("a", "2").await;
     until_candidate(&second, "  ready").await;
     first.admin.ok("service move shop --to n2").await;
-    let pushed = first.app("push", &["--restart", "--now"]).await;
     second.write("a", "3");
     first.until_file("a", "3").await;
 
@@ -290,7 +278,6 @@ async fn share_a_service_with(release: &str) -> String {
     lose_power(&mut second).await;
     until_running_on(&first).await;
     first.admin.ok("service stop shop").await;
-    pushed.stderr
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

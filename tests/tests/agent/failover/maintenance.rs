@@ -3,14 +3,11 @@
 use std::time::Duration;
 
 use holdfast_client::Value;
-use holdfast_tests::{
-    harness::{
-        ClusterOptions,
-        failover::{FloatingClient, Site, send},
-        process::is_running,
-        program, wait,
-    },
-    releases::Release,
+use holdfast_tests::harness::{
+    ClusterOptions,
+    failover::{FloatingClient, Site, send},
+    process::is_running,
+    program, wait,
 };
 use rustix::process::Signal;
 use serde_json::Value as Json;
@@ -190,72 +187,4 @@ async fn a_stopped_service_runs_nowhere_until_it_is_started() {
     operator.ok("service pause web --maintenance").await;
     operator.ok("service move web --force").await;
     assert_eq!(site.settled().await.unwrap().node, 1);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "nightly: builds earlier releases"]
-async fn maintenance_is_safe_with_programs_of_an_earlier_release() {
-    let release = Release("c8c4945".to_owned());
-    let options = ClusterOptions {
-        nodes: 1,
-        program: Some(release.program("kvd")),
-        ..ClusterOptions::default()
-    };
-    let mut site = Site::create(options, 2, HEALTH).await.unwrap();
-    for node in 0..2 {
-        site.agents[node]
-            .start_program(&release.program("kvagent"), &[])
-            .unwrap();
-        site.running_on(0).await.unwrap();
-    }
-    let (operator, pause) = (site.operator.clone(), "service pause web --maintenance");
-    operator.run(pause).await.fails(1, &["cluster version 3"]);
-    site.cluster.upgrade();
-    site.cluster.stop(0).unwrap();
-    site.cluster.run(0).unwrap();
-    let refused = || async {
-        operator
-            .run(pause)
-            .await
-            .stderr
-            .contains("an older agent")
-            .then_some(())
-    };
-    wait::until("the new version", TIMEOUT, refused)
-        .await
-        .unwrap();
-    site.running_on(0).await.unwrap();
-    operator
-        .run("service stop web")
-        .await
-        .fails(1, &["an older agent"]);
-
-    // The new agent adopts the old guard.
-    site.start(0).unwrap();
-    let client = site.cluster.client().await.unwrap();
-    let adopted = || async {
-        let (service, _) = client.services().get(&"web".parse().unwrap()).await.ok()?;
-        service.active_readiness()?.can_stop.then_some(())
-    };
-    wait::until("the new agent", TIMEOUT, adopted)
-        .await
-        .unwrap();
-    operator.run(pause).await.fails(1, &["an older agent"]);
-    for command in ["service stop web", "service start web", pause] {
-        operator.ok(command).await;
-    }
-    let starts = site.starts().unwrap();
-    site.agents[0].kill();
-    let mut resume = tokio::process::Command::new(release.program("kvctl"));
-    resume
-        .env("HOLDFAST_CONTEXT", &operator.context)
-        .args(["service", "resume", "web"]);
-    program::run(&mut resume)
-        .await
-        .fails(1, &["is in maintenance"]);
-    outlast_lease(&site).await;
-    site.start(0).unwrap();
-    let resumed: Json = operator.json("service resume web").await;
-    assert_eq!(resumed["state"], "running");
-    assert_eq!(site.starts().unwrap(), starts);
 }

@@ -3,7 +3,6 @@
 use holdfast_tests::{
     harness::{Cluster, ClusterOptions, wait},
     recovery,
-    releases::Release,
 };
 use serde_json::{Value as Json, json};
 
@@ -328,36 +327,6 @@ async fn the_widest_path_can_be_changed_and_deleted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "nightly: builds earlier releases"]
-async fn paths_are_read_from_nodes_of_earlier_releases() {
-    for release in Release::all() {
-        let options = ClusterOptions {
-            nodes: 1,
-            program: Some(release.program("kvd")),
-            ..ClusterOptions::default()
-        };
-        let cluster = Cluster::start_with(options).await.unwrap();
-        recovery::set_up(&cluster.context_file(), &cluster.folder().join("shares"))
-            .await
-            .unwrap();
-        let secrets = cluster.client().await.unwrap().secrets();
-        for key in ["billing/db/password", "billing/db/replica/password"] {
-            secrets.put(key, PASSWORD.to_owned()).await.unwrap();
-        }
-        let served = Served::on(&cluster, "n1").await;
-        let (_, answer) = served
-            .caller("billing")
-            .call("GET secret/data/billing/db", Json::Null)
-            .await;
-        assert_eq!(
-            (&answer["data"]["data"], &answer["warnings"]),
-            (&json!({ "password": PASSWORD }), &Json::Null),
-            "{answer}"
-        );
-    }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_numbers_and_texts_that_look_like_them_keep_their_types() {
     let (cluster, _) = prepared(1).await;
     let served = Served::on(&cluster, "n1").await;
@@ -372,7 +341,6 @@ async fn many_numbers_and_texts_that_look_like_them_keep_their_types() {
             .await;
         assert_eq!(caller.fields("billing/typed").await, data);
     }
-    // The names of neither group fit into a note.
     let values = [json!(true), json!("7")].into_iter().cycle();
     let names = (0..70).map(|number| format!("spring.datasource.setting-{number}"));
     let data: Json = names.zip(values).collect();
