@@ -83,8 +83,8 @@ fn ask(dir: &Path) -> Result<(String, Result<Context, String>), CommandError> {
         holdfast_client::local_node::ask(dir).map(|it| (it.node, it.root.map(Context::from)));
     answer.map_err(|error| {
         CommandError::unreachable(format!(
-            "there is no context, and the node in {} does not answer: {error}; {}, upgrade it if it runs \
-             an earlier release, or name a context with --context",
+            "there is no context, and the node in {} does not answer: {error}; {}, \
+             or name a context with --context",
             dir.display(),
             start_advice()
         ))

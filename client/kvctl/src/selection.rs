@@ -9,7 +9,6 @@ use holdfast_client::{
     Capability, Client, Consistency, Diff, KeyRange, Origin, Page, RangeOptions, ReadError,
     Revision,
 };
-use holdfast_model::cluster_version;
 
 use crate::{
     convert::{prefix::Prefix, text::count},
@@ -238,14 +237,6 @@ impl<'a> Selection<'a> {
         let access = self.client.access();
         let decision = access.can("", capability, Some(range.clone())).await;
         decision.is_ok_and(|decision| !decision.allowed)
-    }
-}
-
-/// A client that shows what a bulk command would change. While older nodes are members, that may include records.
-pub(crate) async fn for_dry_run(client: &Client) -> Client {
-    match client.cluster().info().await {
-        Ok(info) if info.version < cluster_version::GUARDS => client.clone(),
-        _ => client.without_records(),
     }
 }
 

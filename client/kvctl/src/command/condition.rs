@@ -28,9 +28,7 @@ impl Assessments {
         let found = self.0.iter().flatten().find(|it| it.name == name);
         found.cloned().unwrap_or_else(|| {
             let why = match &self.0 {
-                Ok(_) => {
-                    "the node that answers is of an earlier release, or has not heard of it yet"
-                }
+                Ok(_) => "the node that answers has not heard of it yet",
                 Err(why) => why,
             };
             Assessment::unknown(

@@ -6,7 +6,6 @@ pub(crate) mod search;
 use clap::Subcommand;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use holdfast_client::escrow::Deposit;
-use holdfast_model::cluster_version::MACHINES;
 use serde_json::{Value as Json, json};
 
 use self::search::Search;
@@ -132,14 +131,6 @@ async fn search(
     let mut found = Search::run(&client, text, local).await?;
     if found.is_local && !local {
         session.output.warn(search::WITHOUT_MAJORITY);
-    }
-    if found.deposits.is_empty()
-        && !found.is_local
-        && client.cluster().info().await?.version < MACHINES
-    {
-        return Err(CommandError::failed(
-            "older nodes cannot search for deposits; update every node first, or use `kvctl secret get`",
-        ));
     }
     found
         .deposits

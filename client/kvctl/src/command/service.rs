@@ -6,10 +6,7 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use holdfast_client::Client;
-use holdfast_model::{
-    cluster_version,
-    service::{Activity, Event, Service, ServiceName, Stage},
-};
+use holdfast_model::service::{Activity, Event, Service, ServiceName, Stage};
 use serde_json::json;
 
 use crate::{
@@ -127,10 +124,7 @@ impl ServiceCommand {
                 maintenance: true,
                 note,
                 wait,
-            } => {
-                require_maintenance(&client).await?;
-                (name, Event::Maintain(note.text), wait.time, false)
-            }
+            } => (name, Event::Maintain(note.text), wait.time, false),
             Self::Pause { name, note, .. } => {
                 (name, Event::Pause(note.text), Duration::ZERO, false)
             }
@@ -176,19 +170,6 @@ impl ServiceCommand {
             None => session.output.line(show::summary(&service)),
         }
     }
-}
-
-/// An older node would store the request, and not enforce it.
-async fn require_maintenance(client: &Client) -> Result<(), CommandError> {
-    let info = client.cluster().info().await?;
-    // An identity without a role learns nothing, and is refused later.
-    if !info.name.is_empty() && info.version < cluster_version::MAINTENANCE {
-        return Err(CommandError::failed(format!(
-            "maintenance needs cluster version {}; update every node first",
-            cluster_version::MAINTENANCE
-        )));
-    }
-    Ok(())
 }
 
 /// Waits until the agents have done what an event asks for. `service` is the state after the event.

@@ -23,15 +23,15 @@ async fn an_export_has_the_dialect_and_the_root_of_the_import() {
     let named = import(&cluster, "a.conf", file, &["--dialect", "python"]).await;
     assert!(!named.stderr.contains("warning"), "{named:?}");
     // An import that changes no value still records its dialect, once.
+    let origin = async || operator.json("get f/_dialect@role:_import").await;
     for (dialect, is_new) in [("samba", true), ("python", true), ("python", false)] {
-        let again = import(&cluster, "a.conf", file, &["--dialect", dialect]).await;
-        assert_eq!(
-            again.stderr.contains("f/a/b has a new note"),
-            is_new,
-            "{again:?}"
-        );
+        let before = origin().await["version"].clone();
+        import(&cluster, "a.conf", file, &["--dialect", dialect])
+            .await
+            .success();
+        assert_eq!(origin().await["version"] != before, is_new, "{dialect}");
     }
-    // A later import follows the note.
+    // A later import follows it.
     let later = import(&cluster, "a.conf", file, &[]).await;
     assert!(!later.stderr.contains("warning"), "{later:?}");
     let other = import(&cluster, "b.conf", "[a]\nB = 2\n[mysqld]\n", &["--dry-run"]).await;

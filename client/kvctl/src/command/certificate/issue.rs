@@ -134,10 +134,6 @@ impl Issue {
     pub(super) async fn create(self, session: &Session) -> Result<(), CommandError> {
         let name = &self.subject.name;
         let certificates = session.connect().await?.certificates();
-        // Nodes of earlier releases would replace it.
-        if certificates.get(name).await?.is_some() {
-            return Err(CommandError::exists("certificate", name, "issue"));
-        }
         let certificate = self.subject.certificate(self.valid);
         let created = certificates.create(name, certificate, self.subject.profile());
         written(session, name, &created.await?)

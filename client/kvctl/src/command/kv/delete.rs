@@ -18,7 +18,7 @@ use crate::{
     error::CommandError,
     output::Output,
     prompt, schemas,
-    selection::{Selection, count_in, for_dry_run},
+    selection::{Selection, count_in},
     session::Session,
 };
 
@@ -77,7 +77,7 @@ impl Delete {
             selection.warn_if_left_out("leave out --prefix").await;
         }
         if self.dry_run {
-            return show_keys(session, &for_dry_run(&client).await, range).await;
+            return show_keys(session, &client.without_records(), range).await;
         }
         let deleted = match &self.prefix {
             Some(prefix) => {
@@ -119,7 +119,7 @@ impl Delete {
         prefix: &Prefix,
         options: DeleteOptions,
     ) -> Result<Deleted, CommandError> {
-        let lister = for_dry_run(client).await;
+        let lister = client.without_records();
         let mut listing = match Listing::read(&lister, prefix.range()).await {
             Err(ReadError::Denied { .. }) => {
                 let deleted = client.delete_range(prefix.range(), options).await?;

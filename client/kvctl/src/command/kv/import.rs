@@ -135,10 +135,8 @@ impl Import {
         let kept = secrets
             .spare(&client, &prefix, &mut content.document, output)
             .await?;
-        secrets.warn_if_types_are_lost(&client, output).await;
         secrets.warn_of_destroyed(&client, output).await;
-        let to_note = origin::key_to_note(&origins, &prefix, &content, &note);
-        let origin = origin::change(&client, &prefix, &content).await?;
+        let origin = origin::change(&client, &prefix, &content, &origins).await?;
         let mut plan = formats::compare(&client, &prefix, content.document, self.sync).await?;
         plan.keep(&kept);
         plan.set_origin(origin.filter(|_| !is_empty));
@@ -163,12 +161,6 @@ impl Import {
         };
         if self.dry_run {
             warn_about_refused(output, &client, &plan, &secret_keys).await;
-        }
-        if secret_keys.is_empty()
-            && plan.changes().iter().all(|change| change.after.is_none())
-            && let Some(key) = to_note
-        {
-            self.renote(output, &client, &key, &note).await;
         }
         let report = Report {
             prefix: &prefix,
@@ -196,22 +188,6 @@ impl Import {
         let imported = imported?;
         secrets::warn_about_history(&session.output, client, secrets).await;
         Ok(imported)
-    }
-
-    /// Earlier releases take the dialect and the root from a note, so an import that changes nothing else writes one.
-    async fn renote(&self, output: &Output, client: &Client, key: &Key, note: &str) {
-        if self.dry_run {
-            return output.info(format_args!(
-                "{key} would get a new note for exports: {note}"
-            ));
-        }
-        match origin::renote(client, key, note).await {
-            Ok(false) => {}
-            Ok(true) => output.info(format_args!("{key} has a new note for exports: {note}")),
-            Err(error) => output.warn(format_args!(
-                "exports will need --dialect or --root: {error}"
-            )),
-        }
     }
 
     /// The paths in registry files are absolute, so a file with a part of the settings may mean other keys.

@@ -7,7 +7,7 @@ use holdfast_client::{
     kv::{Batches, RollbackOptions, RollbackRemarks},
     limits,
 };
-use holdfast_model::{cluster_version, record::Record};
+use holdfast_model::record::Record;
 use serde_json::json;
 
 use super::diff;
@@ -21,7 +21,7 @@ use crate::{
     error::CommandError,
     output::Output,
     schemas,
-    selection::{Selection, for_dry_run},
+    selection::Selection,
     session::Session,
 };
 
@@ -83,19 +83,7 @@ impl Rollback {
             selection.warn_if_left_out("leave out --prefix").await;
         }
         if self.dry_run {
-            return show_changes(session, &for_dry_run(&client).await, range, &self).await;
-        }
-        if !self.replace_secret
-            && has_older_nodes(&client).await
-            && let Ok(diff) = client.diff(range.clone(), to, None).await
-        {
-            for one in diff.differences {
-                if one.before.is_some_and(|then| !then.is_secret())
-                    && one.after.is_some_and(|now| now.is_secret())
-                {
-                    return Err(would_be_plaintext(&one.key));
-                }
-            }
+            return show_changes(session, &client.without_records(), range, &self).await;
         }
         let preview = client.preview_rollback(range.clone(), to).await;
         let newer = preview
@@ -214,19 +202,6 @@ impl Rollback {
         }
         Ok(())
     }
-}
-
-/// Whether a member may run a release that restores plaintext in place of a secret.
-pub(crate) async fn has_older_nodes(client: &Client) -> bool {
-    let info = client.cluster().info().await;
-    info.is_ok_and(|info| info.version < cluster_version::SECRET_TYPES)
-}
-
-pub(crate) fn would_be_plaintext(key: &Key) -> CommandError {
-    CommandError::failed(format!(
-        "{key} is a secret, and an older node would restore its plaintext; nothing was changed. Update every node first, \
-         or add --replace-secret"
-    ))
 }
 
 /// Says that a change took several revisions, and fails if some are missing.

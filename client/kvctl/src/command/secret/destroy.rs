@@ -64,8 +64,7 @@ impl Destroy {
         Ok(())
     }
 
-    /// Values from before the key was a secret are not encrypted, so they stay readable. Older nodes keep a key whose
-    /// current version is destroyed.
+    /// Values from before the key was a secret are not encrypted, so they stay readable.
     async fn warn_of_leftovers(
         &self,
         session: &Session,
@@ -79,16 +78,6 @@ impl Destroy {
         let Ok(history) = client.key_history(self.key.clone(), options).await else {
             return Ok(());
         };
-        if history
-            .versions
-            .first()
-            .is_some_and(|newest| Some(newest.entry.modified) == self.revision)
-        {
-            session.output.warn(format_args!(
-                "until all nodes are upgraded, agents and services keep this version; write or delete {}",
-                self.key
-            ));
-        }
         let is_plain = |version: &&Version| !version.deleted && !version.entry.is_secret();
         let plain = history.versions.iter().filter(is_plain).count();
         if plain > 0 {

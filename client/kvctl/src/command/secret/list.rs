@@ -2,8 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use holdfast_client::{Entry, RangeOptions, ReadError, Timestamp};
-use holdfast_model::cluster_version::MACHINES;
+use holdfast_client::{Entry, RangeOptions, Timestamp};
 use serde_json::{Value as Json, json};
 
 use crate::{
@@ -36,13 +35,8 @@ impl List {
         let client = session.connect().await?;
         let prefix = self.prefix.keys();
         let selection = Selection::new(&client, &session.output, &prefix);
-        // An older node shows only by its value that a key is a secret.
-        let cluster = match client.cluster().info().await {
-            Err(error @ ReadError::Unreachable { .. }) => return Err(error.into()),
-            cluster => cluster,
-        };
         let options = RangeOptions {
-            keys_only: cluster.is_ok_and(|cluster| cluster.version >= MACHINES),
+            keys_only: true,
             ..RangeOptions::default()
         };
         let page = selection.read_allowed(options).await?;

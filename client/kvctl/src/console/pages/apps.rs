@@ -7,8 +7,6 @@ pub(super) mod failover;
 pub(super) mod files;
 pub(super) mod history;
 
-use holdfast_app::{App, AppName};
-use holdfast_client::Capability;
 use holdfast_model::condition::{Assessment, Condition};
 use maud::{Markup, html};
 
@@ -26,18 +24,12 @@ use crate::{
 
 pub(super) async fn list(console: &Console) -> Outcome {
     let assessments = assessments(console);
-    let (known, has_quorum) = {
-        let health = &console.monitor.lock().health;
-        let known = health
-            .assessments
-            .iter()
-            .map(|it| (it.name.clone(), it.is_app));
-        (Vec::from_iter(known), health.status.has_quorum())
-    };
-    let names = if known.is_empty() && has_quorum && assessments.0.is_ok() {
-        unassessed(console).await?
-    } else {
+    let names: Vec<_> = {
+        let known = &console.monitor.lock().health.assessments;
         known
+            .iter()
+            .map(|it| (it.name.clone(), it.is_app))
+            .collect()
     };
     let rows = html! {
         @for (name, is_app) in &names {
@@ -60,21 +52,6 @@ pub(super) async fn list(console: &Console) -> Outcome {
         }
     };
     Ok(Reply::page("Apps", content))
-}
-
-/// Nodes of earlier releases assess nothing.
-async fn unassessed(console: &Console) -> Result<Vec<(String, bool)>, CommandError> {
-    let mut names = Vec::new();
-    let listable = console.allowed(Capability::List, AppName::FOLDER.as_bytes());
-    if !listable.await?.is_empty() {
-        let apps = App::names(&console.client).await?;
-        names.extend(apps.iter().map(|name| (name.to_string(), true)));
-    }
-    let services = console.client.services().list().await?;
-    names.extend(services.iter().map(|it| (it.name.to_string(), false)));
-    names.sort_by(|one, other| one.0.cmp(&other.0));
-    names.dedup_by(|one, other| one.0 == other.0);
-    Ok(names)
 }
 
 /// An outdated report says nothing.

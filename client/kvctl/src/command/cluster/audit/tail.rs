@@ -3,9 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures::{StreamExt as _, stream::SelectAll};
-use holdfast_client::{
-    AuditFrom, AuditRecord, AuditTail, Client, NodeId, ReadError, Reason, Timestamp,
-};
+use holdfast_client::{AuditFrom, AuditRecord, AuditTail, Client, NodeId, ReadError, Timestamp};
 
 use crate::{
     arguments::Format, command::cluster::find_member::resolve_for_removal, convert::time,
@@ -112,8 +110,7 @@ impl View<'_> {
     ) -> Result<(), ReadError> {
         let name = self.names.get(&member).map_or("?", String::as_str);
         let (mut latest, mut expected) = (Timestamp::default(), None);
-        while let Some((page, rest)) = next(tail).await? {
-            tail = rest;
+        while let Some(page) = tail.next().await? {
             if let Some(gap) = tail.take_gap() {
                 self.output.warn(format_args!("{name}: {gap}"));
             }
@@ -217,14 +214,7 @@ pub(super) fn result(record: &AuditRecord) -> &'static str {
 }
 
 async fn next(mut tail: AuditTail) -> Result<Option<(Vec<AuditRecord>, AuditTail)>, ReadError> {
-    match tail.next().await {
-        // Older nodes have no copies of removed members' logs.
-        Err(ReadError::Refused {
-            reason: Reason::MemberMissing,
-            ..
-        }) => Ok(None),
-        read => Ok(read?.map(|records| (records, tail))),
-    }
+    Ok(tail.next().await?.map(|records| (records, tail)))
 }
 
 /// Escapes control characters, which a client may have put into a name or reason.

@@ -58,12 +58,6 @@ impl Create {
             None => error.into(),
         })?;
         let backup = &created.backup;
-        if self.copy && copied.is_empty() {
-            return Err(CommandError::failed(format!(
-                "the backup {} was created but not copied; upgrade {}",
-                backup.name, backup.member_name
-            )));
-        }
         if let Some(destination) = destination {
             destination.save(&client, backup).await.map_err(|failure| {
                 failure.context(format_args!("the backup {} was created", backup.name))

@@ -5,12 +5,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use holdfast_client::{Reason, RestoreOptions, RestoredKey, Revision, WriteError, guarded_fs};
-use holdfast_model::{certificate::CertificateName, transit};
+use holdfast_client::{RestoreOptions, RestoredKey, Revision, guarded_fs};
 use serde_json::json;
 
 use crate::{
-    command::kv::rollback::{has_older_nodes, report_batches, would_be_plaintext},
+    command::kv::rollback::report_batches,
     convert::{
         prefix::Prefix,
         text::count,
@@ -77,26 +76,7 @@ impl Restore {
             .transpose()?;
         let client = session.connect_to_write(self.force).await?;
         let backups = client.backups();
-        if !self.replace_secret && !self.dry_run && has_older_nodes(&client).await {
-            let mut trial = options.clone();
-            trial.dry_run = true;
-            let planned = backups
-                .restore(file.clone(), self.prefix.range(), trial)
-                .await
-                .map_err(|error| explain(error, &self.prefix))?;
-            for one in planned
-                .keys
-                .iter()
-                .filter(|one| one.existed && !one.is_secret)
-            {
-                if matches!(client.get(one.key.clone()).await, Ok(Some(now)) if now.entry.is_secret())
-                {
-                    return Err(would_be_plaintext(&one.key));
-                }
-            }
-        }
-        let done = backups.restore(file, self.prefix.range(), options).await;
-        let done = done.map_err(|error| explain(error, &self.prefix))?;
+        let done = backups.restore(file, self.prefix.range(), options).await?;
         for warning in &done.warnings {
             session.output.warn(warning);
         }
@@ -141,27 +121,6 @@ impl Restore {
         });
         Ok(())
     }
-}
-
-/// Older nodes take the prefix of one version of a key literally, and find nothing.
-fn explain(mut error: WriteError, prefix: &Prefix) -> WriteError {
-    let prefix = prefix.to_string();
-    let folders = [
-        (transit::FOLDER, "/versions/"),
-        (CertificateName::PREFIX, "/previous/"),
-    ];
-    let names_version = folders
-        .iter()
-        .any(|(folder, part)| prefix.starts_with(folder) && prefix.contains(part));
-    if let WriteError::Refused {
-        reason: Reason::KeyMissing,
-        message,
-    } = &mut error
-        && names_version
-    {
-        *message += ". Nodes before version 0.2.3 say this even if the backup has that version; update them first";
-    }
-    error
 }
 
 fn read(file: &Path) -> io::Result<Vec<u8>> {

@@ -1,16 +1,14 @@
 //! Finds and stores the [origin] of a prefix: the root of a `.reg` file, or the dialect of an INI file.
 //!
-//! Earlier releases keep it only in the note of an import, as in `import of my.cnf (db/: mysql)`. So imports still write
-//! such notes, and a note counts if it is newer than the key of the origin.
+//! The note of an import also names it, as in `import of my.cnf (db/: mysql)`, because the importer may be denied the key
+//! of the origin. A note counts if it is newer than that key.
 
 use std::fmt::Display;
 
 use holdfast_client::{
-    Capability, Client, Condition, Entry, Key, KeyRange, Operation, RangeOptions, ReadError,
-    Relation, Revision, Target, Transaction, Value,
+    Capability, Client, Entry, Key, KeyRange, RangeOptions, ReadError, Revision, Value,
     formats::{Change, Current, FileContent, FileFormat, Format, SettingsFile, origin},
 };
-use holdfast_model::cluster_version;
 
 use crate::error::CommandError;
 
@@ -33,6 +31,7 @@ pub(crate) async fn change(
     client: &Client,
     prefix: &str,
     content: &FileContent,
+    origins: &Origins,
 ) -> Result<Option<Change>, CommandError> {
     let text = origin::of(content);
     let format = match (&content.registry_root, content.dialect) {
@@ -43,10 +42,7 @@ pub(crate) async fn change(
     let Some(key) = key(prefix, format).filter(|_| !text.is_empty()) else {
         return Ok(None);
     };
-    let info = client.cluster().info().await;
-    if !info.is_ok_and(|info| info.version >= cluster_version::IMPORT_ORIGINS)
-        || is_denied(client, Capability::Write, &key).await
-    {
+    if is_denied(client, Capability::Write, &key).await {
         return Ok(None);
     }
     let before = client.get(key.clone()).await?.map(|found| Current {
@@ -54,9 +50,11 @@ pub(crate) async fn change(
         modified: found.entry.modified.get(),
         value: found.value().clone(),
     });
+    // The key is written again if a newer note contradicts it.
+    let is_contradicted = origins.of(format).is_some_and(|known| known != text);
     let after = Value::Text(text);
     let differs = before.as_ref().is_none_or(|before| before.value != after);
-    Ok(differs.then_some(Change {
+    Ok((differs || is_contradicted).then_some(Change {
         key,
         before,
         after: Some(after),
@@ -74,48 +72,6 @@ async fn is_denied(client: &Client, capability: Capability, key: &Key) -> bool {
         .can("", capability, Some(KeyRange::single(key)))
         .await;
     decision.is_ok_and(|decision| !decision.allowed)
-}
-
-/// For an import that changes no value: the key to write again, if the notes do not name its origin yet.
-pub(crate) fn key_to_note(
-    origins: &Origins,
-    prefix: &str,
-    content: &FileContent,
-    note: &str,
-) -> Option<Key> {
-    let origin = origin::of(content);
-    let is_known = [&origins.root, &origins.dialect]
-        .into_iter()
-        .flatten()
-        .any(|(_, known)| *known == origin);
-    let is_needed = (content.dialect.is_some() || content.registry_root.is_some())
-        && note.ends_with(&format!(": {origin})"))
-        && !is_known;
-    let first = content.document.entries.first().filter(|_| is_needed)?;
-    Key::try_from(format!("{prefix}{}", first.key).as_str()).ok()
-}
-
-/// Gives a key a new note, without changing its value. Returns whether it did.
-pub(crate) async fn renote(client: &Client, key: &Key, note: &str) -> Result<bool, CommandError> {
-    let entry = client.get(key.clone()).await?.map(|found| found.entry);
-    let Some(Entry {
-        value: Some(value),
-        lease: None,
-        modified,
-        ..
-    }) = entry
-    else {
-        return Ok(false);
-    };
-    let is_unchanged = Condition::new(
-        KeyRange::single(key),
-        Relation::Equal,
-        Target::Modified(modified.get()),
-    );
-    let transaction = Transaction::new()
-        .when(is_unchanged)
-        .then(Operation::put(key, value));
-    Ok(client.transact(transaction, note).await?.succeeded)
 }
 
 /// The newest origins of a prefix, each with its revision.
@@ -149,7 +105,8 @@ impl Origins {
                 continue;
             };
             if !below.is_empty()
-                && (self.of(file).is_some() || is_denied(client, Capability::Read, &key).await)
+                && (self.of(file.format).is_some()
+                    || is_denied(client, Capability::Read, &key).await)
             {
                 break;
             }
@@ -185,8 +142,8 @@ impl Origins {
         *known = known.take().max(Some((revision, text)));
     }
 
-    fn of(&self, file: &SettingsFile) -> Option<&str> {
-        let known = match file.format {
+    fn of(&self, format: FileFormat) -> Option<&str> {
+        let known = match format {
             FileFormat::Ini => &self.dialect,
             _ => &self.root,
         };
@@ -201,7 +158,7 @@ impl Origins {
 
     /// Completes what the options leave open.
     pub(crate) fn apply_to(&self, file: &mut SettingsFile) {
-        if let Some(text) = self.of(file) {
+        if let Some(text) = self.of(file.format) {
             origin::apply(text, file);
         }
     }

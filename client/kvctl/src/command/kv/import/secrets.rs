@@ -10,12 +10,7 @@ use holdfast_client::{
 };
 
 use super::suspicious;
-use crate::{
-    command::{kv::rollback::has_older_nodes, secret::plain_versions},
-    error::CommandError,
-    output::Output,
-    prompt::Prompt,
-};
+use crate::{command::secret::plain_versions, error::CommandError, output::Output, prompt::Prompt};
 
 /// Settings that are stored as secrets.
 pub(crate) struct Secrets {
@@ -158,19 +153,6 @@ impl Secrets {
         Ok(self.keys.iter().cloned().collect())
     }
 
-    /// Names the secrets that would become text, because a node is too old for types.
-    pub(crate) async fn warn_if_types_are_lost(&self, client: &Client, output: &Output) {
-        let all = self.keys.iter().zip(&self.values);
-        let typed = all.filter(|(_, secret)| secret.secret_type() != SecretType::Text);
-        let typed: Vec<_> = typed.map(|(key, _)| key.to_string()).collect();
-        if !typed.is_empty() && has_older_nodes(client).await {
-            output.warn(format_args!(
-                "these secrets lose their types, because not every node is updated: {}; import the file again after the update",
-                typed.join(", ")
-            ));
-        }
-    }
-
     /// The file may still have a value that was destroyed. Nothing is left to compare it with.
     pub(crate) async fn warn_of_destroyed(&self, client: &Client, output: &Output) {
         for key in &self.keys {
@@ -213,7 +195,7 @@ pub(crate) async fn warn_about_history(output: &Output, client: &Client, keys: &
     }
 }
 
-/// Dates become text, because templates and earlier agents would show their markers.
+/// Dates become text, because templates would show their markers.
 fn secret_of(value: &Value) -> Secret {
     let Value::Json(json) = value else {
         return secret::from_value(value);

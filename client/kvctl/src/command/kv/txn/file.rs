@@ -124,22 +124,22 @@ pub(super) fn parse(text: &str) -> Result<Parsed, FileError> {
 #[serde(deny_unknown_fields)]
 struct File {
     note: Option<String>,
-    #[serde(rename = "if", alias = "when", default)]
+    #[serde(rename = "if", default)]
     conditions: Vec<ConditionFields>,
     #[serde(default)]
     then: Vec<OperationFields>,
-    #[serde(rename = "else", alias = "otherwise", default)]
+    #[serde(rename = "else", default)]
     otherwise: Vec<OperationFields>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Branches {
-    #[serde(rename = "if", alias = "when", default)]
+    #[serde(rename = "if", default)]
     conditions: Vec<ConditionFields>,
     #[serde(default)]
     then: Vec<OperationFields>,
-    #[serde(rename = "else", alias = "otherwise", default)]
+    #[serde(rename = "else", default)]
     otherwise: Vec<OperationFields>,
 }
 

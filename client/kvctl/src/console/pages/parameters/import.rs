@@ -60,7 +60,8 @@ pub(in crate::console::pages) async fn dry_run(console: &Console, request: &Requ
     let (file, mut content) = read(request, &prefix)?;
     let output = Output::collecting();
     check_size(client, &prefix).await?;
-    import::earlier::follow(client, &file, &request.file, &mut content, &output).await?;
+    let origins =
+        import::earlier::follow(client, &file, &request.file, &mut content, &output).await?;
     source::warn(&output, &content);
     let patterns: Vec<String> = request
         .text("secrets")
@@ -72,7 +73,7 @@ pub(in crate::console::pages) async fn dry_run(console: &Console, request: &Requ
     let kept = taken.spare(client, &prefix, &mut document, &output).await?;
     let mut plan = formats::compare(client, &prefix, document, false).await?;
     plan.keep(&kept);
-    plan.set_origin(origin::change(client, &prefix, &content).await?);
+    plan.set_origin(origin::change(client, &prefix, &content, &origins).await?);
     let secrets = taken.add_to(&mut plan);
     import::warn(&output, client, &prefix, &plan, &secrets).await;
     import::warn_about_refused(&output, client, &plan, &secrets).await;
