@@ -6,19 +6,15 @@ use holdfast_proto::{NodeId, v1};
 
 /// The leader, unless another reachable node is in a better condition.
 pub(super) fn choose(status: &v1::StatusResponse, findings: &[Finding]) -> Option<NodeId> {
-    let is_outage = findings.iter().any(Finding::is_outage);
     let ranks = status.members.iter().filter_map(|row| {
         let (member, report) = (row.member.as_ref()?, row.report.as_ref()?);
         let own = || findings.iter().filter(|one| one.subject == member.name);
-        // Older versions send little during an outage, and otherwise exactly when they lead.
-        let is_older = report.instance == 0;
         let drawbacks = [
             own().any(|finding| finding.id == "node-failed"),
-            is_older && (is_outage || !row.leader),
             report.lacks_quorum,
             // It cannot read credentials.
             member.role() == v1::Role::Witness,
-            !is_older && own().any(|finding| finding.severity == Severity::Critical),
+            own().any(|finding| finding.severity == Severity::Critical),
             // Without a quorum, nodes disagree about the leader.
             !row.leader || report.lacks_quorum,
         ];
@@ -42,7 +38,7 @@ mod tests {
                 row.member.get_or_insert_default(),
                 row.report.get_or_insert_default(),
             );
-            (member.id, member.name, report.instance) = (id, format!("n{id}"), id);
+            (member.id, member.name) = (id, format!("n{id}"));
             change(id, report);
             row
         };
@@ -62,7 +58,5 @@ mod tests {
         assert_eq!(chosen(Some(("disk-full", "n2")), |_, _| {}), 1);
         assert_eq!(chosen(outage, |_, report| report.lacks_quorum = true), 1);
         assert_eq!(chosen(outage, |id, report| report.lacks_quorum = id < 3), 3);
-        assert_eq!(chosen(None, |id, report| report.instance = id / 3), 2);
-        assert_eq!(chosen(outage, |id, report| report.instance = id / 3), 3);
     }
 }
