@@ -26,6 +26,20 @@ impl Timestamp {
     pub fn millis_since(self, earlier: Self) -> u64 {
         self.0.saturating_sub(earlier.0)
     }
+
+    /// Formats it for people, in UTC and to the second, such as `2023-11-14 22:13:20`.
+    #[doc(hidden)]
+    pub fn to_short_text(self) -> String {
+        match self.on_calendar() {
+            Some(time) => time.strftime("%F %T").to_string(),
+            None => self.to_string(),
+        }
+    }
+
+    /// `None` after the year 9999, with which RFC 3339 ends.
+    fn on_calendar(self) -> Option<jiff::Timestamp> {
+        jiff::Timestamp::from_millisecond(self.0.try_into().ok()?).ok()
+    }
 }
 
 /// Converts a time such as the end of a certificate, so that it can be displayed. A time before 1970 becomes 0.
@@ -39,11 +53,9 @@ impl From<SystemTime> for Timestamp {
 
 impl fmt::Display for Timestamp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let millis = i64::try_from(self.0).unwrap_or(i64::MAX);
-        match jiff::Timestamp::from_millisecond(millis) {
-            Ok(time) => f.pad(&format!("{time:.3}")),
-            // RFC 3339 ends with the year 9999.
-            Err(_) => f.pad(&format!("{} ms", self.0)),
+        match self.on_calendar() {
+            Some(time) => f.pad(&format!("{time:.3}")),
+            None => f.pad(&format!("{} ms", self.0)),
         }
     }
 }

@@ -5,6 +5,7 @@ use std::{error::Error, io::Write as _, path::Path, process::ExitCode};
 use holdfast_app::{Attachment, Changes, Entry, Kind, Owners, Scope, install};
 use holdfast_client::{ClientOptions, guarded_fs};
 use holdfast_os::create_file;
+use holdfast_proto::Timestamp;
 
 use crate::{
     arguments,
@@ -84,15 +85,10 @@ pub(crate) fn run(arguments: &arguments::Copies) -> Result<ExitCode, CommandErro
 fn list<'a>(all: impl Iterator<Item = (&'a String, &'a Copies, String)>) {
     let describe = |(set, copies, id): (&String, &Copies, String)| match copies.read(&id) {
         Ok((original, _)) => {
-            let at =
-                jiff::Timestamp::from_millisecond(original.at_ms.cast_signed()).unwrap_or_default();
+            let at = Timestamp::from_millis(original.at_ms).to_short_text();
             (
                 original.at_ms,
-                format!(
-                    "{id:25}  {}  {set}  {:?}",
-                    at.strftime("%F %T"),
-                    original.path
-                ),
+                format!("{id:25}  {at}  {set}  {:?}", original.path),
             )
         }
         Err(error) => (

@@ -135,7 +135,6 @@ fn text(path: &Path, content: &[u8]) -> String {
 
 /// The text of a `.reg` file.
 pub(super) fn utf_16(content: &[u8]) -> Option<String> {
-    let (pairs, _) = content.strip_prefix(b"\xff\xfe")?.as_chunks();
-    let units = pairs.iter().map(|pair| u16::from_le_bytes(*pair));
-    char::decode_utf16(units).collect::<Result<_, _>>().ok()
+    let (units, _odd_byte) = content.strip_prefix(b"\xff\xfe")?.as_chunks::<2>();
+    String::from_utf16le(units.as_flattened()).ok()
 }

@@ -27,13 +27,7 @@ pub(crate) fn parse(text: &str, is_end: bool) -> Result<Timestamp, String> {
 
 /// To the second, for tables.
 pub(crate) fn short(at: Timestamp) -> String {
-    i64::try_from(at.as_millis())
-        .ok()
-        .and_then(|millis| jiff::Timestamp::from_millisecond(millis).ok())
-        .map_or_else(
-            || at.to_string(),
-            |time| time.strftime("%Y-%m-%d %H:%M:%S").to_string(),
-        )
+    at.to_short_text()
 }
 
 #[cfg(test)]

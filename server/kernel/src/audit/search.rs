@@ -14,6 +14,7 @@ use super::{
     segment,
     verify::Checker,
 };
+use crate::dir::generation::utc;
 
 /// A search in progress. Its methods block on the disk.
 pub(crate) struct Search {
@@ -164,11 +165,6 @@ impl Search {
             && (filter.action.is_empty()
                 || record.act.to_ascii_lowercase().contains(&filter.action))
     }
-}
-
-pub fn utc(at_ms: u64) -> String {
-    let at = jiff::Timestamp::from_millisecond(at_ms as i64).unwrap_or_default();
-    at.strftime("%F %T UTC").to_string()
 }
 
 /// For each response.

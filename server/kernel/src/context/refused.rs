@@ -7,7 +7,7 @@ use holdfast_proto::{Timestamp, limits, v1};
 use parking_lot::Mutex;
 
 use super::NodeContext;
-use crate::{access::Caller, audit::search::utc, identity::tls::CertificateStatus};
+use crate::{access::Caller, dir::generation::utc, identity::tls::CertificateStatus};
 
 /// By the id of the certificate.
 #[derive(Default)]

@@ -54,8 +54,8 @@ pub(crate) fn why_superseded(later: &v1::Generation) -> String {
 /// A time for people.
 #[doc(hidden)]
 pub fn utc(at_ms: u64) -> String {
-    let at = jiff::Timestamp::from_millisecond(at_ms.cast_signed()).unwrap_or_default();
-    at.strftime("%Y-%m-%d %H:%M:%S UTC").to_string()
+    let at = holdfast_proto::Timestamp::from_millis(at_ms);
+    format!("{} UTC", at.to_short_text())
 }
 
 fn read(path: &Path) -> Result<Option<SignedGeneration>, DirError> {

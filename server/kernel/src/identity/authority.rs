@@ -323,15 +323,7 @@ impl fmt::Debug for CaPin {
 
 /// Formats a certificate as PEM text.
 pub fn to_pem(certificate: &CertificateDer<'_>) -> String {
-    use base64::{Engine, engine::general_purpose::STANDARD};
-    let body = STANDARD.encode(certificate);
-    let mut pem = String::from("-----BEGIN CERTIFICATE-----\n");
-    for line in body.as_bytes().chunks(64) {
-        pem.extend(line.iter().map(|&byte| char::from(byte)));
-        pem.push('\n');
-    }
-    pem.push_str("-----END CERTIFICATE-----\n");
-    pem
+    holdfast_pki::pem("CERTIFICATE", certificate)
 }
 
 /// Returns the host of an address of the form `HOST:PORT` or `[V6]:PORT`.

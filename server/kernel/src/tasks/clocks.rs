@@ -13,7 +13,7 @@ use std::{
 };
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
-use holdfast_proto::{limits::CLOCK_APART_MS, log::v1 as log, peer::v1 as peer};
+use holdfast_proto::{Backoff, limits::CLOCK_APART_MS, log::v1 as log, peer::v1 as peer};
 use holdfast_raft::PeerNode;
 
 use crate::{
@@ -28,7 +28,7 @@ use crate::{
 
 /// Compares until the node stops.
 pub(crate) async fn run(context: Arc<NodeContext>) {
-    let (mut pause, mut behind_since) = (FIRST_PAUSE, None);
+    let (mut next_pause, mut behind_since) = (BACKOFF.pauses(), None);
     while !context.closing.is_cancelled() {
         let verdict = compare(&context).await;
         context.clocks.note(verdict);
@@ -38,8 +38,8 @@ pub(crate) async fn run(context: Arc<NodeContext>) {
         }
         context.audit.expire_by(context.settled_ms());
         // After a start, peers may not respond yet: retry soon.
-        pause = match verdict {
-            Verdict::Unknown => (pause * 2).min(INTERVAL),
+        let pause = match verdict {
+            Verdict::Unknown => next_pause(),
             _ => INTERVAL,
         };
         tokio::select! {
@@ -121,7 +121,7 @@ fn judge(mut ahead_ms: Vec<i64>, voters: usize, votes: bool) -> Verdict {
 const INTERVAL: Duration = Duration::from_secs(5);
 /// Clocks that are behind for a shorter time change nothing.
 const CORRECTION_DELAY: Duration = Duration::from_secs(30);
-const FIRST_PAUSE: Duration = Duration::from_millis(50);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), INTERVAL);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[cfg(test)]

@@ -24,7 +24,7 @@ use holdfast_kernel::{
     audit::{self, Entry},
     dir::{
         DirError, IssuedCertificates, KeyUnlock, Maker, NodeDir, NodeKeyFileError, UnfinishedDir,
-        configuration::NodeConfiguration, starts::BackupId,
+        configuration::NodeConfiguration, generation::utc, starts::BackupId,
     },
     identity::{AuthorityError, CertificateAuthority, new_cluster_id},
 };
@@ -232,7 +232,7 @@ pub(crate) fn restore_into(
         "a backup of {} from revision {}",
         header.member_name, header.revision
     ));
-    let since = audit::search::utc(header.at_ms);
+    let since = utc(header.at_ms);
     let entry = entry.reason(format!(
         "all records since the backup of {since} are missing"
     ));

@@ -1,10 +1,11 @@
 //! Chooses the proxy for a URL from environment variables, by the rules of curl.
 
-use std::net::IpAddr;
-
 use http::Uri;
+use hyper_util::client::proxy::matcher::Matcher;
 
 /// The proxy for `url`, if it needs one.
+///
+/// [`Matcher::from_env`] would prefer upper case, read `HTTP_PROXY`, and bypass a proxy whose URL is invalid.
 pub(super) fn choose(
     url: &Uri,
     variable: impl Fn(&str) -> Option<String>,
@@ -15,7 +16,7 @@ pub(super) fn choose(
             .filter_map(|name| Some((*name, variable(name)?)));
         set.find(|(_, value)| !value.is_empty())
     };
-    if first(&["no_proxy", "NO_PROXY"]).is_some_and(|(_, list)| is_listed(host(url), &list)) {
+    if first(&["no_proxy", "NO_PROXY"]).is_some_and(|(_, list)| is_listed(url, &list)) {
         return Ok(None);
     }
     let specific = if is_https(url) {
@@ -47,26 +48,14 @@ pub(super) fn is_https(url: &Uri) -> bool {
     url.scheme_str() == Some("https")
 }
 
-fn is_listed(host: &str, list: &str) -> bool {
-    let dotted = |name: &str| format!(".{}", name.trim_matches('.').to_ascii_lowercase());
-    list.split([',', ' ', '\t'])
-        .any(|entry| match host.parse() {
-            _ if entry == "*" => true,
-            Ok(address) => is_in_network(address, entry) == Some(true),
-            Err(_) => dotted(host).ends_with(&dotted(entry.trim_start_matches("*."))),
-        })
-}
-
-/// `network` is an address with an optional `/BITS`.
-fn is_in_network(address: IpAddr, network: &str) -> Option<bool> {
-    let (start, bits) = network.split_once('/').unwrap_or((network, ""));
-    let start: IpAddr = start.trim_matches(['[', ']']).parse().ok()?;
-    let equal_bits = match (address, start) {
-        (IpAddr::V4(a), IpAddr::V4(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
-        (IpAddr::V6(a), IpAddr::V6(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
-        _ => return None,
-    };
-    Some(address == start || equal_bits >= bits.parse().ok()?)
+fn is_listed(url: &Uri, list: &str) -> bool {
+    // The matcher knows only commas as separators, and neither `*.` nor brackets.
+    let entries: Vec<_> = list
+        .split([',', ' ', '\t'])
+        .map(|entry| entry.trim_prefix("*.").replace(['[', ']'], ""))
+        .collect();
+    let matcher = Matcher::builder().all("any-proxy").no(entries.join(","));
+    matcher.build_lossy().intercept(url).is_none()
 }
 
 #[cfg(test)]
@@ -100,7 +89,8 @@ mod tests {
 
     #[test]
     fn exceptions_are_domains_and_networks() {
-        let list = "Example.com, .corp,,10.0.0.0/8 192.0.2.1,fd00::/8,::1,2.3";
+        let list = "Example.com, .corp,,10.0.0.0/8 192.0.2.1,fd00::/8,::1,2.3,*.lan,[::3]";
+        let url = |host| format!("http://{host}").parse().unwrap();
         for host in [
             "example.com.",
             "a.EXAMPLE.com",
@@ -108,13 +98,18 @@ mod tests {
             "a.corp",
             "10.9.8.7",
             "192.0.2.1",
-            "fd12::1",
-            "::1",
+            "[fd12::1]",
+            "[::1]",
+            "a.lan",
+            "[::3]",
         ] {
-            assert!(is_listed(host, list), "{host}");
+            assert!(is_listed(&url(host), list), "{host}");
         }
-        for host in ["notexample.com", "com", "11.0.0.1", "192.0.2.3", "::2"] {
-            assert!(!is_listed(host, list) && is_listed(host, "*"), "{host}");
+        for host in ["notexample.com", "com", "11.0.0.1", "192.0.2.3", "[::2]"] {
+            assert!(
+                !is_listed(&url(host), list) && is_listed(&url(host), "*"),
+                "{host}"
+            );
         }
     }
 }

@@ -8,6 +8,7 @@ use std::{
 };
 
 use holdfast_core::VersionId;
+use holdfast_proto::Backoff;
 
 use super::{BATCH_BYTES, Job, Rebuild, RenewEngine, Shared, size};
 use crate::history::{
@@ -18,8 +19,8 @@ use crate::history::{
 const WRITE_INTERVAL: Duration = Duration::from_secs(1);
 /// Most rows given to the engine in one call.
 const BATCH_ROWS: usize = 1024;
-/// Delay before the second attempt to renew a failed engine. It doubles up to `MAX_RETRY_DELAY`.
-const MIN_RETRY_DELAY: Duration = Duration::from_secs(1);
+/// Delays before the second and later attempts to renew a failed engine.
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), MAX_RETRY_DELAY);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(600);
 
 pub(super) struct WriterThread {
@@ -33,7 +34,8 @@ pub(super) struct WriterThread {
     replaced: u64,
     /// When to renew the engine after a failure.
     retry_at: Option<Instant>,
-    retry_delay: Duration,
+    /// How often it was renewed since an engine last lasted.
+    renewals: u32,
     /// When the last rebuild was completed.
     rebuilt_at: Option<Instant>,
 }
@@ -53,7 +55,7 @@ impl WriterThread {
             renew,
             replaced: 0,
             retry_at: None,
-            retry_delay: Duration::ZERO,
+            renewals: 0,
             rebuilt_at: None,
         }
     }
@@ -199,10 +201,13 @@ impl WriterThread {
             None => {
                 let lasted = |at: Instant| now - at > MAX_RETRY_DELAY;
                 if self.rebuilt_at.is_some_and(lasted) {
-                    self.retry_delay = Duration::ZERO;
+                    self.renewals = 0;
                 }
-                let at = now + self.retry_delay;
-                self.retry_delay = (self.retry_delay * 2).clamp(MIN_RETRY_DELAY, MAX_RETRY_DELAY);
+                let at = match self.renewals {
+                    0 => now,
+                    renewals => now + BACKOFF.pause(renewals - 1),
+                };
+                self.renewals += 1;
                 *self.retry_at.insert(at)
             }
         };
