@@ -3,13 +3,9 @@
 use std::{fs, path::PathBuf};
 
 use holdfast_client::{Client, ClientOptions, Context};
-use holdfast_tests::harness::{
-    Agent, Cluster, binaries,
-    program::{self, kvctl},
-    wait,
-};
+use holdfast_tests::harness::{Agent, Cluster, program::kvctl};
 
-use super::{TIMEOUT, one_node, put, until};
+use super::{TIMEOUT, put, until};
 
 /// A copy of the context in a folder of its own.
 fn copied_context(cluster: &Cluster, name: &str) -> PathBuf {

@@ -7,7 +7,7 @@ use holdfast_tests::harness::{
     ClusterOptions,
     failover::{FloatingClient, Site, send},
     process::is_running,
-    program, wait,
+    wait,
 };
 use rustix::process::Signal;
 use serde_json::Value as Json;

@@ -1,9 +1,6 @@
 //! Paths as maps of parameters and secrets.
 
-use holdfast_tests::{
-    harness::{Cluster, ClusterOptions, wait},
-    recovery,
-};
+use holdfast_tests::harness::wait;
 use serde_json::{Value as Json, json};
 
 use super::{PASSWORD, Served, prepared};
