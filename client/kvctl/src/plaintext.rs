@@ -30,7 +30,7 @@ impl SecretArgument {
 }
 
 impl std::str::FromStr for SecretArgument {
-    type Err = std::convert::Infallible;
+    type Err = !;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         Ok(Self(Zeroizing::new(text.to_owned())))

@@ -76,7 +76,7 @@ async fn serve(mut settings: Settings, control: Control) -> Result<(), CommandEr
     let reporting = tokio::select! {
         // The sets publish the last changes of a service that is handed over.
         reporting = agent.run_until(&sets, drivers, control.running(), services.stop()) => reporting,
-        never = own_report.run(problems) => match never {},
+        never = own_report.run(problems) => never,
     };
     // The next agent must renew the lease of a service soon, and the end of that lease says enough.
     if has_failover {

@@ -1,5 +1,7 @@
 //! All formats and templates, without a cluster.
 
+use std::assert_matches;
+
 use holdfast_client::Value;
 
 use super::*;
@@ -98,7 +100,7 @@ fn raw_file_contains_the_value_unchanged() {
     let error = render("s", &missing, "web/", &sample(), SecretMode::Reveal)
         .err()
         .unwrap();
-    assert!(matches!(error, RenderError::Lookup(LookupError::Key(key)) if key == "web/none"));
+    assert_matches!(error, RenderError::Lookup(LookupError::Key(key)) if key == "web/none");
 }
 
 #[test]

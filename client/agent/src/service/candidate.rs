@@ -60,8 +60,8 @@ impl Candidate {
     pub(super) async fn run(self, adopted: Option<(Guarded, Plan)>) {
         tokio::select! {
             () = Box::pin(self.run_sessions(adopted)) => {}
-            never = self.memory.persist() => match never {},
-            never = self.follow_reports() => match never {},
+            never = self.memory.persist() => never,
+            never = self.follow_reports() => never,
         }
     }
 
@@ -95,7 +95,7 @@ impl Candidate {
                 session.track_maintenance().boxed(),
             ]);
             let is_stopping = tokio::select! {
-                (never, ..) = background => match never {},
+                (never, ..) = background => never,
                 is_stopping = Box::pin(Holder::serve(&session, adopted.take())) => is_stopping,
             };
             if is_stopping {

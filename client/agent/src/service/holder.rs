@@ -59,7 +59,7 @@ impl<'a> Holder<'a> {
         };
         tokio::select! {
             is_stopping = Box::pin(this.execute_all(adopted)) => is_stopping,
-            never = Box::pin(write(session.candidate, unwritten)) => match never {},
+            never = Box::pin(write(session.candidate, unwritten)) => never,
         }
     }
 
@@ -111,7 +111,7 @@ impl<'a> Holder<'a> {
                     is_stopping = true;
                     candidate.link.tell(Event::Shutdown);
                 }
-                never = Box::pin(self.session.obey_maintenance(token.unwrap_or(0), None)), if is_between_guards => match never {},
+                never = Box::pin(self.session.obey_maintenance(token.unwrap_or(0), None)), if is_between_guards => never,
             }
         }
     }
@@ -226,7 +226,7 @@ impl<'a> Holder<'a> {
                 biased;
                 stop = self.follow(&guard) => stop,
                 Ok(Some(stop)) = async { orders.wait_for(Option::is_some).await.map(|stop| *stop) } => stop,
-                never = Box::pin(self.session.obey_maintenance(plan.token, Some(&guard))) => match never {},
+                never = Box::pin(self.session.obey_maintenance(plan.token, Some(&guard))) => never,
             };
             let grace = match stop {
                 Stop::Lost => settings.stop_timeout.get(),
@@ -242,7 +242,7 @@ impl<'a> Holder<'a> {
         tokio::select! {
             () = running => {}
             never = extending => never,
-            never = remembering => match never {},
+            never = remembering => never,
         }
     }
 

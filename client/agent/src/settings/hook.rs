@@ -229,7 +229,7 @@ impl FromStr for SignalName {
         if cfg!(windows) {
             return Err("signals are not available on Windows; use restart".to_owned());
         }
-        let bare = name.strip_prefix("SIG").unwrap_or(name);
+        let bare = name.trim_prefix("SIG");
         let found = SIGNALS.iter().find(|(known, _)| *known == bare);
         found.map(|(_, signal)| Self(*signal)).ok_or_else(|| {
             let known: Vec<&str> = SIGNALS.iter().map(|(known, _)| *known).collect();

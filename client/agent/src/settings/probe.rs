@@ -26,10 +26,7 @@ impl ProbeSettings {
     /// The host in the address, without the brackets of an IPv6 address.
     pub(crate) fn host(&self) -> &str {
         let host = self.address.rsplit_once(':').map_or("", |(host, _)| host);
-        let bare = host
-            .strip_prefix('[')
-            .and_then(|host| host.strip_suffix(']'));
-        bare.unwrap_or(host)
+        host.strip_circumfix('[', ']').unwrap_or(host)
     }
 
     pub(super) fn check(&self) -> Result<(), InvalidField> {

@@ -1,5 +1,7 @@
 //! Invalid settings are rejected with the name of the field.
 
+use std::assert_matches;
+
 use super::*;
 
 const VALID: &str = r#"
@@ -40,7 +42,7 @@ fn paths_are_relative_to_the_settings_file() {
     let settings = load(VALID).unwrap();
     assert!(settings.state.is_absolute() && settings.state.ends_with("state"));
     let set = &settings.sets[0];
-    assert!(matches!(set.target(), Target::Folder(folder) if folder.is_absolute()));
+    assert_matches!(set.target(), Target::Folder(folder) if folder.is_absolute());
     assert!(set.files[0].template.as_ref().unwrap().is_absolute());
     assert_eq!(set.keep, 2);
     assert!(!set.guard.allow_empty);

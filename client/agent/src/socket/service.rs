@@ -1,7 +1,6 @@
 //! The service behind the socket: authorizes each call and forwards it.
 
 use std::{
-    convert::Infallible,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
@@ -40,7 +39,7 @@ struct Call {
     path: PathAndQuery,
 }
 
-type Answer = Pin<Box<dyn Future<Output = Result<http::Response<Body>, Infallible>> + Send>>;
+type Answer = Pin<Box<dyn Future<Output = Result<http::Response<Body>, !>> + Send>>;
 type Responses = Pin<Box<dyn Stream<Item = Result<Bytes, Status>> + Send>>;
 
 impl ProxyService {
@@ -73,10 +72,10 @@ impl ProxyService {
 
 impl Service<http::Request<Body>> for ProxyService {
     type Response = http::Response<Body>;
-    type Error = Infallible;
+    type Error = !;
     type Future = Answer;
 
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), !>> {
         Poll::Ready(Ok(()))
     }
 

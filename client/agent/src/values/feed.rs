@@ -1,6 +1,6 @@
 //! Follows the mirrors of several prefixes and reads them at a common revision.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use futures::future;
 use holdfast_client::{
@@ -245,7 +245,7 @@ impl Feed {
     fn values_under(&self, state: &SavedState, prefixes: &[String]) -> Values {
         let mut values = Values::new(self.place.clone(), state.revision(), false);
         for prefix in prefixes {
-            let Ok(()) = values.add::<Infallible>(prefix, state.view(prefix), |entry| {
+            let Ok(()) = values.add::<!>(prefix, state.view(prefix), |entry| {
                 Ok(match state.secret(entry) {
                     _ if !self.reveals => Item::Sealed,
                     Some(secret) => Item::Revealed(secret),

@@ -148,9 +148,9 @@ pub(super) fn is_lock(prefix: &str, entry: &v1::Entry) -> bool {
     let Some(lease) = LeaseId::new(entry.lease) else {
         return false;
     };
-    let name = entry.key.strip_prefix(prefix.as_bytes());
+    let name = entry.key.trim_prefix(prefix.as_bytes());
     let value = entry.value.clone().and_then(|it| Value::try_from(it).ok());
-    layer::is_lock(name.unwrap_or(&entry.key), Some(lease), value.as_ref())
+    layer::is_lock(name, Some(lease), value.as_ref())
 }
 
 pub(super) fn key_of(entry: &v1::Entry) -> Result<Key, Failure> {

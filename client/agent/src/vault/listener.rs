@@ -1,6 +1,6 @@
 //! Accepts connections, within limits, so that its clients cannot use up the agent's file descriptors.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use axum::{body::Body, response::IntoResponse as _};
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
@@ -32,7 +32,7 @@ pub(super) async fn serve(listener: TcpListener, api: Arc<Api>) {
         let api = Arc::clone(&api);
         connections.spawn(async move {
             let respond = |request: http::Request<Incoming>| async {
-                Ok::<_, Infallible>(api.route(request.map(Body::new)).await.into_response())
+                Ok::<_, !>(api.route(request.map(Body::new)).await.into_response())
             };
             let served = http1::Builder::new()
                 .timer(TokioTimer::new())

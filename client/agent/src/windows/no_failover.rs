@@ -1,7 +1,6 @@
 //! Takes the place of `service`. Windows moves services itself, so the settings refuse `[[service]]`.
 
 use std::{
-    convert::Infallible,
     net::{AddrParseError, IpAddr},
     path::Path,
     process::ExitCode,
@@ -60,7 +59,7 @@ pub(crate) async fn check(_: &ServiceSettings, _state: &Path) -> Vec<String> {
     Vec::new()
 }
 
-pub(crate) async fn systemctl(_: &[&str]) -> Result<String, Infallible> {
+pub(crate) async fn systemctl(_: &[&str]) -> Result<String, !> {
     Ok(String::new())
 }
 

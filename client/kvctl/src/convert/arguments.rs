@@ -35,7 +35,7 @@ pub(crate) fn parse_revision(text: &str) -> Result<Revision, String> {
 
 /// Like [`parse_identity`], and also `root@NODE`, which can only be asked about.
 pub(crate) fn parse_author(text: &str) -> Result<String, String> {
-    let name = text.strip_prefix("client/").unwrap_or(text);
+    let name = text.trim_prefix("client/");
     match name
         .strip_prefix("root@")
         .map(str::parse::<holdfast_proto::NodeName>)
@@ -47,7 +47,7 @@ pub(crate) fn parse_author(text: &str) -> Result<String, String> {
 
 /// Parses `NAME` or `client/NAME`; returns `client/NAME`.
 pub(crate) fn parse_identity(text: &str) -> Result<String, String> {
-    let name = text.strip_prefix("client/").unwrap_or(text);
+    let name = text.trim_prefix("client/");
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     if (1..=63).contains(&name.len()) && name.bytes().all(is_allowed) {
         Ok(format!("client/{name}"))

@@ -95,7 +95,7 @@ impl PrefixArgument {
 
     /// For lists that match the beginning of a name, with or without `*`.
     pub(crate) fn beginning(&self) -> &str {
-        self.as_str().strip_suffix('*').unwrap_or(self.as_str())
+        self.as_str().trim_suffix('*')
     }
 
     pub(crate) fn keys(&self) -> Prefix {

@@ -1,5 +1,7 @@
 //! The edges of rules 1 and 2, one history each.
 
+use std::assert_matches;
+
 use holdfast_model::service::Event;
 use holdfast_plan::set::{Evidence, Health, Progress, StepBack, Unpublished};
 
@@ -63,10 +65,7 @@ fn files_are_rejected_after_their_second_try() {
 
     // The save would take two pushes out of the store.
     assert_eq!(story.save(0).stored(), 6);
-    assert!(matches!(
-        story.report(0).unpublished,
-        Some(Unpublished::Refused(_))
-    ));
+    assert_matches!(story.report(0).unpublished, Some(Unpublished::Refused(_)));
     story.world.crash_agent(0);
     assert_eq!(story.wait(900.0).starts(), "");
     assert_eq!(story.push(Flaw::None).disks(), [8; 3]);
@@ -107,7 +106,7 @@ fn an_end_after_ten_healthy_minutes_is_left_to_systemd() {
     let mut story = Story::begin(local());
     story.push(Flaw::None).wait(700.0);
     assert_eq!(story.kill().wait(300.0).starts(), "");
-    assert!(matches!(story.report(0).health, Some(Health::Unhealthy(_))));
+    assert_matches!(story.report(0).health, Some(Health::Unhealthy(_)));
 }
 
 #[test]
@@ -123,10 +122,7 @@ fn if_nothing_works_the_newest_files_wait_with_their_edits() {
     let mut story = Story::begin(local());
     story.push(Flaw::None).world.database = Database::Busy;
     story.wait(5.0).save(0).world.database = Database::Down;
-    assert!(matches!(
-        story.report(0).unpublished,
-        Some(Unpublished::Delayed(..))
-    ));
+    assert_matches!(story.report(0).unpublished, Some(Unpublished::Delayed(..)));
     story.restart().wait(5.0);
     assert_eq!((story.starts().as_str(), story.stored()), ("5 2 5", 4));
     let searches = story.wait(600.0).starts().matches('2').count();

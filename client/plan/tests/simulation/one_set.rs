@@ -1,5 +1,7 @@
 //! What a set does in the situations that the simulated cluster does not have.
 
+use std::assert_matches;
+
 use holdfast_plan::set::{
     Built, Event, Evidence, Health, Hook, Offer, Outcome, Peer, Progress, Purpose, Rules, Stored,
     Task, Turns, Unit, UnitKind,
@@ -303,7 +305,7 @@ fn a_start_excuses_failed_checks_and_a_stop_is_no_failure() {
     assert_eq!(rig.report().evidence, Some(Evidence::Started));
     rig.observation.unit = Some(Unit::Stopped);
     assert_eq!(rig.wait(900.0), "");
-    assert!(matches!(rig.report().health, Some(Health::Unhealthy(_))));
+    assert_matches!(rig.report().health, Some(Health::Unhealthy(_)));
 }
 
 #[test]

@@ -121,12 +121,14 @@ pub fn set_tcp_user_timeout(stream: &TcpStream, millis: u32) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use rustix::process::{DumpableBehavior, dumpable_behavior};
 
     #[test]
     fn process_is_not_dumpable_afterwards() {
         super::forbid_core_dumps();
         let behavior = dumpable_behavior().unwrap();
-        assert!(matches!(behavior, DumpableBehavior::NotDumpable));
+        assert_matches!(behavior, DumpableBehavior::NotDumpable);
     }
 }

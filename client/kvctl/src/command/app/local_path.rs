@@ -35,7 +35,7 @@ pub(super) fn real_path(root: &Path, path: &Path) -> Result<String, CommandError
     let refused =
         |why: String| CommandError::usage(format!("{} {why}; nothing was stored", path.display()));
     let absolute = std::path::absolute(path)?;
-    let on_disk = root.join(absolute.strip_prefix("/").unwrap_or(&absolute));
+    let on_disk = root.join(absolute.trim_prefix("/"));
     let real = on_disk
         .canonicalize()
         .map_err(|error| refused(format!("cannot be read: {error}")))?;

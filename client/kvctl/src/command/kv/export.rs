@@ -232,7 +232,7 @@ impl Fields {
                 entry.key
             )));
         };
-        let name = key.strip_prefix(prefix).unwrap_or(&key);
+        let name = key.trim_prefix(prefix);
         // The writer says what is wrong with a name.
         let (field, layer) = split_name(name).unwrap_or((name, Layer::Cluster));
         let rank = selector.rank(&layer, false);

@@ -1,7 +1,6 @@
 //! Accepts HTTPS connections, within limits.
 
 use std::{
-    convert::Infallible,
     io,
     net::{Ipv4Addr, Ipv6Addr, SocketAddr},
     sync::Arc,
@@ -75,7 +74,7 @@ pub(super) async fn serve(listener: TcpListener, certificate: TlsCertificate, si
             };
             let respond = |request: Request<Incoming>| {
                 let response = site.respond(request.map(Body::new), peer, admission.is_too_fast);
-                async { Ok::<_, Infallible>(response.await) }
+                async { Ok::<_, !>(response.await) }
             };
             // An error means that the browser has left.
             let _ = http1::Builder::new()

@@ -1,5 +1,7 @@
 //! Requests inside and outside the permitted prefixes.
 
+use std::assert_matches;
+
 use super::{
     super::{Peer, find_method, grants::AuthenticatedPeer, methods::METHODS},
     *,
@@ -345,10 +347,10 @@ fn services_cannot_report_sets_of_files() {
     let request = v1::FleetReportRequest {
         reports: vec![report],
     };
-    assert!(matches!(
+    assert_matches!(
         check("Fleet/Report", &request),
         Err(Denial::OperatorsOnly(_))
-    ));
+    );
 }
 
 #[test]
@@ -359,10 +361,10 @@ fn transaction_conditions_need_read_access() {
         ..v1::Compare::default()
     };
     request.transaction.as_mut().unwrap().compare.push(compare);
-    assert!(matches!(
+    assert_matches!(
         check("Kv/Transact", &request),
         Err(Denial::NotAllowed { .. })
-    ));
+    );
 }
 
 #[test]
@@ -402,15 +404,15 @@ fn requests_with_unknown_fields_are_rejected() {
     let malformed = method
         .requirement
         .check(&caller().grants, &Bytes::from_static(b"\xff\xff"));
-    assert!(matches!(malformed, Err(Denial::Invalid(_))));
+    assert_matches!(malformed, Err(Denial::Invalid(_)));
 }
 
 #[test]
 fn request_without_keys_is_rejected() {
-    assert!(matches!(
+    assert_matches!(
         check("Kv/Range", &v1::RangeRequest::default()),
         Err(Denial::Invalid(_))
-    ));
+    );
 }
 
 #[test]

@@ -202,7 +202,7 @@ pub(crate) fn columns(names: &BTreeMap<NodeId, String>, record: &AuditRecord) ->
 }
 
 pub(super) fn action(record: &AuditRecord) -> &str {
-    record.act.strip_prefix(API_PREFIX).unwrap_or(&record.act)
+    record.act.trim_prefix(API_PREFIX)
 }
 
 pub(super) fn result(record: &AuditRecord) -> &'static str {

@@ -57,7 +57,7 @@ pub(super) fn warn<'a>(
             globset::escape(key.rsplit('/').next().unwrap_or(key))
         )
     };
-    let whole = |key: &String| globset::escape(key.strip_prefix(prefix).unwrap_or(key));
+    let whole = |key: &String| globset::escape(key.trim_prefix(prefix));
     for (pattern, keys, why) in [
         (
             by_name.first().map(last_part),
