@@ -269,8 +269,6 @@ const MAX_ANSWER_BYTES: usize = 4096;
 
 #[cfg(test)]
 mod tests {
-    use std::assert_matches;
-
     use super::*;
 
     #[test]
@@ -289,9 +287,9 @@ mod tests {
         let interface = |text: &str| text.parse::<FloatingAddress>().unwrap().interface();
         assert!(!interface("127.0.0.50/8").unwrap().is_assigned);
         assert!(interface("127.0.0.50/32").is_ok());
-        assert_matches!(
+        assert!(matches!(
             interface("127.0.0.50/24"),
             Err(AddressError::NoInterface(_))
-        );
+        ));
     }
 }

@@ -10,7 +10,6 @@ use holdfast_tests::harness::{
     wait,
 };
 use rustix::process::Signal;
-use serde_json::Value as Json;
 
 use super::{HEALTH, assert_has, findings, site, until};
 use crate::TIMEOUT;

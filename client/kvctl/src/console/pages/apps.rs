@@ -19,7 +19,6 @@ use crate::{
         view::{Tone, prose, table},
     },
     convert::text::escape,
-    error::CommandError,
 };
 
 pub(super) async fn list(console: &Console) -> Outcome {
