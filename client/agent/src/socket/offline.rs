@@ -5,7 +5,7 @@
 //! 2. The caller was authorized before.
 
 use bytes::Bytes;
-use holdfast_client::{Entry, Mirror, MirrorView, Value, forward::to_wire};
+use holdfast_client::{Entry, Mirror, MirrorView, forward::to_wire};
 use holdfast_proto::{KeyRange, reason::Reason, v1};
 use prost::Message as _;
 use tonic::Status;
@@ -61,9 +61,7 @@ pub(super) fn range(
         }
         let mut wire = to_wire(entry);
         if request.keys_only {
-            // As from a server, a secret keeps its kind, so that clients can tell it.
-            let kind = entry.is_secret().then(|| Value::Sealed(Default::default()));
-            wire.value = kind.map(Into::into);
+            wire.value = None;
         }
         bytes += wire.encoded_len();
         response.entries.push(wire);
