@@ -9,16 +9,19 @@ use std::{
 };
 
 use holdfast_server::{
+    client::{Config, ConfigBuilder, Secret},
     dir::NodeDir,
     identity::{CertificateAuthority, NodeKey, authority::to_pem},
     node::Node,
 };
+use serde::Deserialize;
+use serde_json::json;
 
 use crate::site::{RECOVERY_SECRET, Site, TIMEOUT, color, findings, start, until};
 
 #[tokio::test]
 async fn replicas_of_earlier_releases_continue_their_cluster() {
-    for archive in archives("replicas.tar.gz") {
+    for archive in clusters() {
         eprintln!("opening {}", archive.display());
         let site = unpack(&archive);
         let recorded = fs::read_to_string(site.dir(0).with_file_name("identity")).unwrap();
@@ -41,6 +44,68 @@ async fn replicas_of_earlier_releases_continue_their_cluster() {
         let elsewhere = Site::new(1);
         let restored = elsewhere.replica(0).recovery_secret(RECOVERY_SECRET);
         restored.restore(backup).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn replicas_of_earlier_releases_continue_without_any_one_of_them() {
+    for archive in clusters() {
+        for (lost, [one, other]) in [(0, [1, 2]), (1, [0, 2]), (2, [0, 1])] {
+            eprintln!("opening {} without replica {lost}", archive.display());
+            let site = unpack(&archive);
+            site.lose_folder(lost);
+            let run = |index| start(site.replica(index).recovery_secret(RECOVERY_SECRET));
+            let nodes: [_; 2] = tokio::join!(run(one), run(other)).into();
+            for node in &nodes {
+                node.ready_within(TIMEOUT).await.unwrap();
+                assert_has_content(node).await;
+            }
+            let client = nodes[0].client().with_timeout(TIMEOUT);
+            client.put("color", "blue").await.unwrap();
+            assert_eq!(color(&nodes[1]).await, "blue");
+        }
+    }
+}
+
+/// The stored settings are invalid, and no instance has reported, so only the caches have settings that work.
+#[tokio::test]
+async fn caches_of_earlier_releases_start_a_program_without_a_quorum() {
+    for archive in archives("caches.tar.gz") {
+        eprintln!("opening {}", archive.display());
+        let site = unpack(&archive);
+        let alone = start(site.replica(0).recovery_secret(RECOVERY_SECRET)).await;
+        for config in open_both_caches(&site, &alone).await {
+            assert_is_saved_form(&config, 2);
+            assert!(!config.status().confirmed);
+        }
+        assert_has_no_flags(&alone).await;
+    }
+}
+
+#[tokio::test]
+async fn forms_that_earlier_releases_have_saved_keep_their_meaning() {
+    for archive in archives("caches.tar.gz") {
+        eprintln!("opening {}", archive.display());
+        let site = unpack(&archive);
+        let run = |index| start(site.replica(index).recovery_secret(RECOVERY_SECRET));
+        let nodes: [_; 3] = tokio::join!(run(0), run(1), run(2)).into();
+        nodes[0].ready_within(TIMEOUT).await.unwrap();
+        let configs = open_both_caches(&site, &nodes[0]).await;
+        for config in &configs {
+            assert_is_saved_form(config, 2);
+            until("the rejection", async || config.status().rejected.is_some()).await;
+        }
+
+        let client = nodes[0].client().with_timeout(TIMEOUT);
+        let repaired = client.put("shop/limit", 3).await.unwrap().revision.get();
+        // This replica has no cache, so it reads the markers from the store.
+        nodes[1].ready_within(TIMEOUT).await.unwrap();
+        let uncached = shop(&nodes[1]).open().await.unwrap();
+        for config in configs.iter().chain([&uncached]) {
+            assert!(config.wait_for(repaired, TIMEOUT).await);
+            assert_is_saved_form(config, 3);
+        }
+        assert_has_no_flags(&nodes[1]).await;
     }
 }
 
@@ -70,6 +135,52 @@ async fn versions_that_earlier_releases_have_marked_still_decrypt() {
             assert_eq!(plaintext.expose(), b"4711");
         }
     }
+}
+
+/// The settings of `write_caches.rs`.
+#[derive(Deserialize)]
+struct Shop {
+    limit: u32,
+    password: Option<Secret<String>>,
+    proxy: Option<String>,
+    mirrors: BTreeMap<String, String>,
+}
+
+fn shop(node: &Node) -> ConfigBuilder<Shop> {
+    let builder = node.client().config("shop/").reveal("test");
+    let defaults = json!({"proxy": "proxy.example"});
+    builder.defaults(defaults).without_reports()
+}
+
+/// Opens the settings with the caches in the replica's folder, and with a folder of the program.
+async fn open_both_caches(site: &Site, node: &Node) -> [Config<Shop>; 2] {
+    let own_folder = site.dir(0).with_file_name("cache");
+    [
+        shop(node).open().await.unwrap(),
+        shop(node).cache(own_folder).open().await.unwrap(),
+    ]
+}
+
+/// Without their markers, `proxy` would have its default, and `mirrors` would be missing.
+fn assert_is_saved_form(config: &Config<Shop>, limit: u32) {
+    let shop = config.load();
+    assert_eq!(shop.limit, limit);
+    assert_eq!(shop.password.as_ref().unwrap().expose(), "hunter2");
+    assert_eq!(shop.proxy, None);
+    assert_eq!(shop.mirrors, BTreeMap::new());
+}
+
+/// Without its marker, the empty prefix would be refused.
+async fn assert_has_no_flags(node: &Node) {
+    let flags = node.client().config::<BTreeMap<String, bool>>("flags/");
+    let flags = flags.open().await.unwrap();
+    assert!(flags.load().is_empty());
+    assert_eq!(flags.status().rejected, None);
+}
+
+/// The archives with the content of `write_replicas.rs`.
+fn clusters() -> Vec<PathBuf> {
+    [archives("replicas.tar.gz"), archives("bootstrap.tar.gz")].concat()
 }
 
 /// The files with this name of all releases that have one.
