@@ -23,7 +23,6 @@
 //! Logs go to the program's `tracing` subscriber and measurements to its `metrics` recorder. For health checks, use
 //! [`crate::node::Node::health`].
 
-mod bootstrap;
 mod error;
 mod founding;
 mod list;
@@ -42,7 +41,7 @@ use std::{
 use holdfast_kernel::{
     dir::{DirError, KeyUnlock, Maker, NodeDir},
     identity::JoinToken,
-    listed::{Founding, ReplicaList, default_name},
+    listed::{ReplicaList, default_name},
 };
 use holdfast_os::net::look_up;
 use holdfast_proto::NodeName;
@@ -81,7 +80,6 @@ pub struct Embedded {
 #[derive(Clone)]
 enum Origin {
     None,
-    Founded(String),
     /// With a token.
     Joins(String),
     Listed(Shared),
@@ -231,7 +229,6 @@ impl Embedded {
         self.with_origin(Origin::Listed(Shared {
             secret: secret.into(),
             addresses: addresses.into_iter().map(Into::into).collect(),
-            founding: Founding::Unanimous,
         }))
     }
 
@@ -268,40 +265,12 @@ impl Embedded {
         self
     }
 
-    /// Makes a new replica create a cluster with this display name, which other replicas then [join](Embedded::join) with tokens.
-    ///
-    /// An existing replica stays in its cluster. Prefer [`Embedded::cluster`], with which all replicas make the same call.
-    pub fn found(self, cluster: impl Into<String>) -> Self {
-        self.with_origin(Origin::Founded(cluster.into()))
-    }
-
     /// Makes a new replica join the cluster that has created this token. An existing replica stays in its cluster.
     ///
     /// Prefer [`Embedded::cluster`]. You need a token only if the cluster has no secret, or after its CA was replaced. A client
     /// of the cluster gets one from [`create_token`](holdfast_client::admin::ClusterClient::create_token).
     pub fn join(self, token: impl Into<String>) -> Self {
         self.with_origin(Origin::Joins(token.into()))
-    }
-
-    /// Makes the replica a member of the cluster at these addresses, by the rules of earlier releases. Prefer
-    /// [`Embedded::cluster`], which takes the same arguments and opens the same folders.
-    ///
-    /// With `bootstrap`, the first address founds a cluster whenever it has no folder and finds no cluster. So a second cluster
-    /// can accept writes until the two meet.
-    ///
-    /// Whoever knows the secret can add a replica at an address of the list that has never joined, or whose member an
-    /// administrator has removed within the last day. So a replica that has lost its folder joins again after you
-    /// [remove](holdfast_client::admin::ClusterClient::remove) its member, but only once, and within a day.
-    pub fn bootstrap(
-        self,
-        secret: impl Into<String>,
-        replicas: impl IntoIterator<Item = impl Into<String>>,
-    ) -> Self {
-        self.with_origin(Origin::Listed(Shared {
-            secret: secret.into(),
-            addresses: replicas.into_iter().map(Into::into).collect(),
-            founding: Founding::Alone,
-        }))
     }
 
     /// Starts the replica. If its folder is new, the replica first founds or joins its cluster.
@@ -352,9 +321,7 @@ impl Embedded {
 
     fn with_origin(self, origin: Origin) -> Self {
         if !matches!(self.origin, Origin::None) {
-            tracing::warn!(
-                "only the last call of `cluster`, `bootstrap`, `found` or `join` counts"
-            );
+            tracing::warn!("only the last call of `cluster` or `join` counts");
         }
         Self { origin, ..self }
     }
@@ -428,9 +395,7 @@ impl Embedded {
 
     fn node_name(&self) -> Result<NodeName, EmbeddedError> {
         let name = self.name.clone().unwrap_or_else(|| match &self.origin {
-            Origin::Listed(shared) if shared.founding == Founding::Unanimous => {
-                default_name(self.own_address())
-            }
+            Origin::Listed(_) => default_name(self.own_address()),
             _ => host_name(),
         });
         name.parse()
@@ -451,11 +416,11 @@ impl Embedded {
         }
     }
 
-    fn init_options(&self, cluster: &str) -> Result<InitOptions, EmbeddedError> {
+    fn init_options(&self) -> Result<InitOptions, EmbeddedError> {
         Ok(InitOptions {
             dir: self.dir.clone(),
             name: self.node_name()?,
-            cluster_name: cluster.to_owned(),
+            cluster_name: "embedded".to_owned(),
             listen: self.listen_address(),
             advertise: self.advertise.clone(),
             http: None,

@@ -29,20 +29,10 @@ pub struct ReplicaList {
     pub addresses: Vec<String>,
     /// The address of this replica.
     pub own: String,
-    pub founding: Founding,
-}
-
-/// When the first address founds the cluster.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Founding {
-    /// When every replica has said that it has none.
-    Unanimous,
-    /// When it finds none. It then serves alone.
-    Alone,
 }
 
 impl ReplicaList {
-    pub fn new(secret: &str, addresses: Vec<String>, own: String, founding: Founding) -> Self {
+    pub fn new(secret: &str, addresses: Vec<String>, own: String) -> Self {
         let key = |text: &str| blake3::derive_key("holdfast 1 bootstrap secret", text.as_bytes());
         let line = secret.trim_end_matches(['\r', '\n']);
         Self {
@@ -50,7 +40,6 @@ impl ReplicaList {
             spellings: [line, &format!("{line}\n"), &format!("{line}\r\n"), secret].map(key),
             addresses,
             own,
-            founding,
         }
     }
 

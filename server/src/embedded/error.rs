@@ -1,6 +1,6 @@
 //! Why an embedded replica did not start.
 
-use std::{path::PathBuf, time::Duration};
+use std::path::PathBuf;
 
 use holdfast_kernel::{dir::DirError, identity::TokenError};
 use holdfast_proto::{NodeNameError, limits};
@@ -13,7 +13,7 @@ use crate::{init::InitError, join::JoinError, node::StartError, restore::Restore
 pub enum EmbeddedError {
     /// The folder has no replica yet, and the program has named no cluster to found or join.
     #[error(
-        "there is no replica in {}; call `cluster` with the addresses of all replicas, or `found` for the first one and `join` for the others",
+        "there is no replica in {}; call `cluster` with the addresses of all replicas, or `join` with a token",
         .0.display()
     )]
     Missing(PathBuf),
@@ -28,18 +28,6 @@ pub enum EmbeddedError {
     /// The cluster's secret or the list of addresses cannot be used.
     #[error(transparent)]
     Bootstrap(#[from] BootstrapError),
-    /// No other replica has admitted this one in time. Only [`Embedded::bootstrap`](super::Embedded::bootstrap) has such a
-    /// time limit.
-    #[error(
-        "none of the other replicas admitted this one within {waited:.1?} ({last}); check that they are running, \
-         with the same list of addresses"
-    )]
-    NoCluster {
-        /// How long this replica has tried to join.
-        waited: Duration,
-        /// The last problem with each of the other replicas.
-        last: String,
-    },
     /// The recovery secret cannot be used.
     #[error("the recovery secret {0}; generate one with `openssl rand -hex 32`")]
     RecoverySecret(&'static str),
@@ -137,20 +125,4 @@ pub enum BootstrapError {
         /// The listed addresses, separated by commas.
         peers: String,
     },
-    /// A listed address belongs to a cluster that the secret does not identify.
-    #[error(
-        "{peer} serves a cluster that does not match the bootstrap secret; use the same secret everywhere. If the cluster CA was \
-         replaced, pass a token of `kvctl member token` to `kvd join` (a program passes one of `client.cluster().create_token` to \
-         `Embedded::join`)"
-    )]
-    OtherSecretOrCa {
-        /// The address at which that cluster answers.
-        peer: String,
-    },
-    /// This replica is alone in its cluster, and the other addresses serve another one with the same secret.
-    #[error(
-        "this replica has created a second cluster, because it had no folder while the others were unreachable; move its folder \
-         away, and start again"
-    )]
-    SecondCluster,
 }

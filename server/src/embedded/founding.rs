@@ -109,7 +109,7 @@ fn join_existing(list: &ReplicaList, answers: &Answers) -> Option<Step> {
 }
 
 /// Names the addresses at which no replica with the same settings answers.
-pub(super) fn obstacles(list: &ReplicaList, answers: &Answers) -> String {
+fn obstacles(list: &ReplicaList, answers: &Answers) -> String {
     let obstacles = answers.iter().filter_map(|(address, answer)| match answer {
         Answer::Silent(why) => Some(format!("{address} does not answer ({why})")),
         Answer::Stranger => Some(format!("{address} has another secret")),

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, net::SocketAddr};
 use holdfast_kernel::{
     dir::configuration::is_wildcard,
     identity::authority::host_of,
-    listed::{Founding, ReplicaList, default_name},
+    listed::{ReplicaList, default_name},
 };
 use holdfast_proto::limits;
 
@@ -16,7 +16,6 @@ use super::BootstrapError;
 pub(super) struct Shared {
     pub(super) secret: String,
     pub(super) addresses: Vec<String>,
-    pub(super) founding: Founding,
 }
 
 impl Shared {
@@ -25,21 +24,13 @@ impl Shared {
         if self.secret.len() < MIN_SECRET_CHARACTERS {
             return Err(BootstrapError::Short(self.secret.len()));
         }
-        let addresses = match self.founding {
-            Founding::Unanimous => lowest_first(&self.addresses)?,
-            Founding::Alone => self.addresses.clone(),
-        };
+        let addresses = lowest_first(&self.addresses)?;
         let own = own.to_owned();
         if !addresses.contains(&own) {
             let peers = addresses.join(", ");
             return Err(BootstrapError::NotListed { own, peers });
         }
-        Ok(ReplicaList::new(
-            &self.secret,
-            addresses,
-            own,
-            self.founding,
-        ))
+        Ok(ReplicaList::new(&self.secret, addresses, own))
     }
 }
 
@@ -87,7 +78,6 @@ mod tests {
         let shared = Shared {
             secret: "0123456789abcdef0123456789abcdef".to_owned(),
             addresses: addresses.split(',').map(str::to_owned).collect(),
-            founding: Founding::Unanimous,
         };
         Ok(shared.list("10.0.0.9:1")?.addresses)
     }

@@ -134,8 +134,8 @@ fn remember(
 }
 
 /// Creates the folder of the first replica.
-pub(super) fn found(replica: &Embedded, list: &ReplicaList) -> Result<NodeDir, EmbeddedError> {
-    let options = replica.init_options("embedded")?;
+fn found(replica: &Embedded, list: &ReplicaList) -> Result<NodeDir, EmbeddedError> {
+    let options = replica.init_options()?;
     let id = |public_key: &[u8]| list.cluster_id(public_key);
     Ok(init_with_id(&options, id, SystemTime::now())?)
 }

@@ -14,7 +14,7 @@ use holdfast_kernel::{
         starts::{BackupId, Place},
     },
     listed::{
-        Founding, ReplicaList,
+        ReplicaList,
         greeting::{self, Stage},
     },
 };
@@ -60,10 +60,7 @@ impl Embedded {
     /// # Ok(()) }
     /// ```
     pub async fn replace(&self) -> Result<(), EmbeddedError> {
-        let list = self
-            .list()?
-            .filter(|list| list.founding == Founding::Unanimous);
-        let list = list.ok_or(EmbeddedError::NoList)?;
+        let list = self.list()?.ok_or(EmbeddedError::NoList)?;
         match self.open()? {
             Some(dir) => dir.check_not_fenced()?,
             None => {
@@ -148,7 +145,7 @@ impl Embedded {
         dir: &NodeDir,
         list: &ReplicaList,
     ) -> Result<bool, DirError> {
-        let is_copy = list.founding == Founding::Unanimous && list.is_copy(dir).await?;
+        let is_copy = list.is_copy(dir).await?;
         let place = Place {
             listen: self.listen_address_after(&dir.configuration().listen),
             advertise: list.own.clone(),

@@ -7,16 +7,15 @@ use holdfast_kernel::{
     context::listed::Listed,
     dir::{NodeDir, configuration::NodeConfiguration},
     listed::{
-        Founding, ReplicaList,
+        ReplicaList,
         greeting::{self, Stage},
     },
 };
 
 use super::{
-    BootstrapError, Embedded, EmbeddedError, JOIN_TIMEOUT, Origin, bootstrap, newcomer, repair,
-    secrets, waiting::Waiting,
+    Embedded, EmbeddedError, JOIN_TIMEOUT, Origin, newcomer, repair, secrets, waiting::Waiting,
 };
-use crate::{init::init, join::join, node::Node, recover::knows_no_other_node};
+use crate::{join::join, node::Node, recover::knows_no_other_node};
 
 impl Embedded {
     /// Everything before the start of the node: opens the folder, or founds or joins the cluster.
@@ -41,13 +40,10 @@ impl Embedded {
                 let alone = knows_no_other_node(dir).await;
                 dir = alone.ok_or_else(|| EmbeddedError::Copy(self.dir.clone()))?;
             }
-            match list.founding {
-                Founding::Unanimous => follow_list(self, &list, &mut dir).await?,
-                Founding::Alone => refuse_second_cluster(&list, &dir).await?,
-            }
+            follow_list(self, &list, &mut dir).await?;
             let listed = Listed {
                 founders: dir.update_starts(|starts| std::mem::take(&mut starts.founders))?,
-                is_forming: list.founding == Founding::Unanimous && dir.awaits_majority(),
+                is_forming: dir.awaits_majority(),
                 list,
             };
             Ok((dir, Some(listed)))
@@ -105,24 +101,19 @@ impl Embedded {
 }
 
 async fn create(replica: &Embedded, list: Option<&ReplicaList>) -> Result<NodeDir, EmbeddedError> {
-    let now = SystemTime::now();
-    let dir = match (&replica.origin, list) {
-        (_, Some(list)) if list.founding == Founding::Unanimous => {
-            newcomer::arrive(replica, list, Stage::Joining).await?
-        }
-        (_, Some(list)) => bootstrap::found_or_join(replica, list).await?,
-        (Origin::Founded(cluster), None) => init(&replica.init_options(cluster)?, now)?,
+    match (&replica.origin, list) {
+        (_, Some(list)) => newcomer::arrive(replica, list, Stage::Joining).await,
         (Origin::Joins(token), None) => {
-            let dir = join(&replica.join_options(token.parse()?, JOIN_TIMEOUT)?, now).await?;
+            let options = replica.join_options(token.parse()?, JOIN_TIMEOUT)?;
+            let dir = join(&options, SystemTime::now()).await?;
             dir.update_starts(|starts| starts.by_token = true)?;
-            dir
+            Ok(dir)
         }
-        (_, None) => return Err(EmbeddedError::Missing(replica.dir.clone())),
-    };
-    Ok(dir)
+        (_, None) => Err(EmbeddedError::Missing(replica.dir.clone())),
+    }
 }
 
-/// For [`Embedded::cluster`].
+/// Takes the listed address, and notes whether the replica must wait for a majority of the list.
 async fn follow_list(
     replica: &Embedded,
     list: &ReplicaList,
@@ -133,16 +124,6 @@ async fn follow_list(
     // Also after a restore that keeps the identity, whose folder begins with a log: the old cluster may still run.
     if dir.is_first_start() || (is_minority && sees_other_cluster(list, dir).await) {
         dir.set_awaits_majority(true)?;
-    }
-    Ok(())
-}
-
-/// For [`Embedded::bootstrap`].
-async fn refuse_second_cluster(list: &ReplicaList, dir: &NodeDir) -> Result<(), EmbeddedError> {
-    let is_alone = dir.configuration().founder && dir.last_members().len() < 2;
-    if is_alone && sees_other_cluster(list, dir).await {
-        dir.set_awaits_majority(true)?;
-        return Err(BootstrapError::SecondCluster.into());
     }
     Ok(())
 }

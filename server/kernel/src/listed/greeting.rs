@@ -230,20 +230,12 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
-    use crate::listed::Founding;
 
     #[tokio::test]
     async fn only_a_fresh_answer_with_the_same_secret_counts() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        let list = |secret| {
-            ReplicaList::new(
-                secret,
-                vec![address.clone()],
-                address.clone(),
-                Founding::Unanimous,
-            )
-        };
+        let list = |secret| ReplicaList::new(secret, vec![address.clone()], address.clone());
         let greeter = Greeter {
             list: list("ours"),
             stage: Arc::new(|| Stage::Joining),

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_kernel::listed::{Founding, greeting::Greeting};
+use holdfast_kernel::listed::greeting::Greeting;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IteratorRandom as _};
 
 use super::*;
@@ -153,7 +153,7 @@ impl World {
     fn with_size(seed: u64, size: usize) -> Self {
         let addresses: Vec<_> = (0..size).map(|index| format!("r{index}:1")).collect();
         let replicas = addresses.iter().map(|own| Replica {
-            list: ReplicaList::new("", addresses.clone(), own.clone(), Founding::Unanimous),
+            list: ReplicaList::new("", addresses.clone(), own.clone()),
             folder: None,
             process: None,
         });

@@ -25,4 +25,4 @@ mod second_day;
 mod secrets;
 mod site;
 mod tls;
-mod tokens_and_bootstrap;
+mod tokens;

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use holdfast_server::{
+    Embedded,
     client::{Client, ClientOptions, Context, WriteError},
     embedded::EmbeddedError,
 };
@@ -49,12 +50,39 @@ async fn replicas_that_list_themselves_first_are_one_cluster_through_lost_folder
 }
 
 #[tokio::test]
-async fn a_folder_of_bootstrap_grows_to_three_and_changes_its_address() {
+async fn a_removal_admits_one_empty_folder_at_the_listed_address() {
+    let site = Site::new(3);
+    let run = |index| start(site.replica(index));
+    let (first, second, _third) = tokio::join!(run(0), run(1), run(2));
+    first.client().put("color", "red").await.unwrap();
+    let (lost, name) = (first.replica().id(), first.name().to_string());
+    first.shutdown().await;
+    let old_folder = site.dir(0).with_file_name("old");
+    std::fs::rename(site.dir(0), &old_folder).unwrap();
+    let why = refusal(site.replica(0)).await;
+    assert!(why.contains(&format!("member remove {name}")), "{why}");
+
+    let admin = second.client().with_timeout(TIMEOUT);
+    admin.cluster().remove(lost).await.unwrap();
+    let why = refusal(Embedded::new(old_folder)).await;
+    assert!(why.contains("was removed"), "{why}");
+    let first = run(0).await;
+    assert_ne!(first.replica().id(), lost);
+    assert_eq!(color(&first).await, "red");
+
+    first.shutdown().await;
+    site.lose_folder(0);
+    let why = refusal(site.replica(0).name("another")).await;
+    assert!(why.contains("lost its folder"), "{why}");
+}
+
+#[tokio::test]
+async fn a_single_replica_grows_to_three_and_changes_its_address() {
     let mut site = Site::new(3);
     let alone = start(
         site.replica(2)
             .name("old")
-            .bootstrap(SECRET, &site.addresses[2..]),
+            .cluster(SECRET, &site.addresses[2..]),
     )
     .await;
     assert!(alone.is_new_cluster().await);
@@ -94,16 +122,13 @@ async fn a_folder_of_bootstrap_grows_to_three_and_changes_its_address() {
 #[tokio::test]
 async fn a_second_cluster_is_reported_and_refuses_writes_also_after_a_restart() {
     let site = Site::new(3);
-    let released = |index| {
-        site.replica(index)
-            .name(format!("n{index}"))
-            .bootstrap(SECRET, &site.addresses)
-    };
     let pair = |index| start(site.replica(index).cluster(SECRET, &site.addresses[1..]));
-    let stray = start(released(0)).await;
+    let alone = site.replica(0).cluster(SECRET, &site.addresses[..1]);
+    start(alone).await.shutdown().await;
+    let stray = start(site.replica(0)).await;
     stray.client().put("color", "blue").await.unwrap();
     drop(tokio::join!(pair(1), pair(2)));
-    let (second, third) = tokio::join!(start(released(1)), start(site.replica(2)));
+    let (second, third) = tokio::join!(start(site.replica(1)), start(site.replica(2)));
 
     until("the second cluster to stop", async || {
         stray
@@ -123,10 +148,16 @@ async fn a_second_cluster_is_reported_and_refuses_writes_also_after_a_restart() 
     .await;
 
     drop((stray, second, third));
-    let stray = start(released(0)).await;
-    assert_eq!(color(&stray).await, "blue");
-    assert_refuses_writes(&stray.client()).await;
-    assert!(stray.health().ready().is_err());
+    let stray = tokio::spawn(start(site.replica(0)));
+    let context = Context::load(site.dir(0).join("context/admin.toml")).unwrap();
+    let client = Client::lazy(&context, ClientOptions::default()).unwrap();
+    until("the data of the second cluster", async || {
+        let color = client.get_as::<String>("color").await;
+        color.is_ok_and(|it| it.as_deref() == Some("blue"))
+    })
+    .await;
+    assert_refuses_writes(&client).await;
+    assert!(!stray.is_finished());
 }
 
 #[tokio::test]

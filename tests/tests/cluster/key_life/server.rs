@@ -45,7 +45,7 @@ impl Server {
         let replica = Embedded::new(self.folder.join("node"))
             .name("n1")
             .listen(&self.address)
-            .found("keys")
+            .cluster(CLUSTER_SECRET, [&self.address])
             .recovery_secret(RECOVERY_SECRET);
         self.running = Some(launch(replica, true));
     }
@@ -161,4 +161,5 @@ fn identity(name: &str) -> String {
 }
 
 const ROLE: &str = "service";
+const CLUSTER_SECRET: &str = "another secret of at least 32 characters";
 const RECOVERY_SECRET: &str = "a secret of at least 32 characters, random in reality";

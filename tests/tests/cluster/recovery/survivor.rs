@@ -217,7 +217,8 @@ async fn a_clock_that_was_ahead_does_not_prolong_the_lock_delay() {
 async fn an_embedded_replica_is_recovered() {
     let folder = Folder::new().unwrap();
     let [a, b] = ports::free().map(|port| format!("127.0.0.1:{port}"));
-    let first = Embedded::new(folder.join("a")).listen(a).found("shop");
+    let first = Embedded::new(folder.join("a")).listen(&a);
+    let first = first.cluster("a secret that only this test uses", [a]);
     let first = first.start().await.unwrap();
     first.ready_within(TIMEOUT).await.unwrap();
     let members = first.client().cluster();

@@ -18,7 +18,7 @@ use crate::{
     context::NodeContext,
     identity::PublicKey,
     listed::{
-        Founding, ReplicaList,
+        ReplicaList,
         greeting::{self, Stage},
     },
     status::{Reason, invalid},
@@ -72,7 +72,7 @@ pub(super) async fn prepare_join(
     // Only a recovery and a restore remove members without a record.
     let was_left_behind = member.removed && member.removal.is_none();
     if !was_left_behind && !is_given_up(context, list, member).await {
-        return Err(refusal(list, member));
+        return Err(refusal(member));
     }
     register(context, digest, FIRST_JOIN_MS, deadline).await?;
     if !member.removed {
@@ -93,9 +93,6 @@ pub(super) fn note_join(context: &NodeContext, digest: TokenDigest, address: &st
 
 /// Asks the member's own address, so that the secret alone cannot displace a member.
 async fn is_given_up(context: &NodeContext, list: &ReplicaList, member: &Member) -> bool {
-    if list.founding == Founding::Alone {
-        return false;
-    }
     let should_vote = !member.removed && member.role.votes();
     match greeting::ask(list, &member.address).await.stage() {
         Some(Stage::Replacing) => true,
@@ -128,7 +125,7 @@ pub(crate) async fn remove_lost(
     membership::wait_until(context, deadline, |now| !now.voters.contains(&id)).await
 }
 
-fn refusal(list: &ReplicaList, member: &Member) -> Status {
+fn refusal(member: &Member) -> Status {
     let Member { name, address, .. } = member;
     if member.removed {
         return Reason::NotPossible.status(format!(
@@ -136,20 +133,15 @@ fn refusal(list: &ReplicaList, member: &Member) -> Status {
              (a program calls `client.cluster().remove`), and start the replica within a day"
         ));
     }
-    let call = match list.founding {
-        Founding::Unanimous => {
-            " (a program calls `Embedded::replace` before a start with `Embedded::cluster`)"
-        }
-        Founding::Alone => " (a program on another replica calls `client.cluster().remove`)",
-    };
     Reason::NameTaken.status(format!(
         "{address} is already the member {name}, so this replica has lost its folder, or its disk is not mounted. If the folder \
-         is lost, run `kvctl member remove {name}`{call}, and start the replica again"
+         is lost, run `kvctl member remove {name}` (a program calls `Embedded::replace` before a start with \
+         `Embedded::cluster`), and start the replica again"
     ))
 }
 
 /// Precedes the ordinary removal of a member. If its address is listed, a replica with a new folder can then take its place,
-/// also one of `bootstrap` or of an earlier release, which does not answer at its address until it has joined.
+/// even if the members cannot reach it at its address yet.
 pub(super) async fn allow_return(
     context: &NodeContext,
     id: NodeId,

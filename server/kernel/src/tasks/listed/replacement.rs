@@ -16,7 +16,7 @@ use crate::{
     api::cluster::listed::remove_lost,
     context::NodeContext,
     listed::{
-        Founding, ReplicaList, default_name,
+        ReplicaList, default_name,
         greeting::{self, Answer},
         unlisted::{Replacement, Unlisted, replacement},
     },
@@ -33,7 +33,7 @@ pub(super) async fn advance(
     let is_listed = |voter: &PeerNode| list.addresses.contains(&voter.address);
     let votes = voters.iter().any(|it| it.id == context.id && is_listed(it));
     let is_settled = votes && *context.quorum.borrow();
-    if list.founding == Founding::Alone || !is_settled {
+    if !is_settled {
         return Vec::new();
     }
     let starts = || context.dir.starts().unwrap_or_default();

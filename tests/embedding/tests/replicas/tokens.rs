@@ -1,4 +1,4 @@
-//! Replicas that start with `found` and `join`, or with `bootstrap`.
+//! Replicas that join a cluster of one with tokens.
 
 use std::{collections::BTreeMap, net::TcpListener, path::Path, time::Duration};
 
@@ -11,10 +11,9 @@ use holdfast_server::{
 use crate::site::{SECRET, TIMEOUT, free_address};
 
 async fn first(folder: &Path) -> Node {
-    let node = Embedded::new(folder.join("n1"))
-        .name("n1")
-        .listen(free_address());
-    let node = node.found("shop").start().await.unwrap();
+    let address = free_address();
+    let node = Embedded::new(folder.join("n1")).name("n1").listen(&address);
+    let node = node.cluster(SECRET, [address]).start().await.unwrap();
     node.ready_within(TIMEOUT).await.unwrap();
     node
 }
@@ -105,90 +104,17 @@ async fn secrets_need_a_recovery_key_and_no_other_program() {
 }
 
 #[tokio::test]
-async fn identically_deployed_replicas_form_one_cluster_and_replace_a_lost_folder() {
-    let folder = tempfile::tempdir().unwrap();
-    let addresses = [free_address(), free_address(), free_address()];
-    let replica = |index: usize| {
-        let name = format!("n{index}");
-        let node = Embedded::new(folder.path().join(&name)).name(name);
-        node.listen(&addresses[index]).bootstrap(SECRET, &addresses)
-    };
-    let start = async |index: usize| {
-        let node = replica(index).start().await.unwrap();
-        node.ready_within(TIMEOUT).await.unwrap();
-        node
-    };
-    let refusal = async |replica: Embedded| replica.start().await.err().unwrap().to_string();
-    // The first address is the last to start.
-    let (third, second, first) = tokio::join!(start(2), start(1), async {
-        tokio::time::sleep(Duration::from_millis(500)).await;
-        start(0).await
-    });
-    first.client().put("shop/greeting", "hello").await.unwrap();
-    for node in [&second, &third] {
-        let found = node.client().get("shop/greeting").await.unwrap();
-        assert_eq!(found.unwrap().value().as_str(), Some("hello"));
-    }
-    let stranger = Embedded::new(folder.path().join("x"))
-        .name("x")
-        .listen(free_address());
-    let why = refusal(stranger.bootstrap(SECRET, &addresses)).await;
-    assert!(why.contains("is not among"), "{why}");
-
-    let lose = async |node: Node| {
-        let (id, dir) = (node.replica().id(), node.dir().path().to_owned());
-        node.shutdown().await;
-        std::fs::rename(dir, folder.path().join(format!("old-{id}"))).unwrap();
-        id
-    };
-    let lost = lose(first).await;
-    let why = refusal(replica(0).bootstrap(SECRET.repeat(2), &addresses)).await;
-    assert!(why.contains("does not match the bootstrap secret"), "{why}");
-    let why = refusal(replica(0)).await;
-    assert!(
-        why.contains("lost its folder") && why.contains("member remove n0"),
-        "{why}"
-    );
-    let admin = second.client().with_timeout(TIMEOUT);
-    admin.cluster().remove(lost).await.unwrap();
-    let why = refusal(Embedded::new(folder.path().join(format!("old-{lost}")))).await;
-    assert!(why.contains("was removed"), "{why}");
-    let first = start(0).await;
-    assert_ne!(first.replica().id(), lost);
-    assert!(first.client().get("shop/greeting").await.unwrap().is_some());
-
-    // The removal has admitted the address once.
-    lose(first).await;
-    let why = refusal(replica(0).name("another")).await;
-    assert!(why.contains("lost its folder"), "{why}");
-
-    // It cannot see the others, and creates a cluster of its own.
-    let alone = || {
-        Embedded::new(folder.path().join("alone"))
-            .name("n0")
-            .listen(&addresses[0])
-    };
-    let unreachable = [addresses[0].clone(), free_address()];
-    let node = alone()
-        .bootstrap(SECRET, unreachable)
-        .start()
-        .await
-        .unwrap();
-    node.ready_within(TIMEOUT).await.unwrap();
-    node.shutdown().await;
-    let why = refusal(alone().bootstrap(SECRET, &addresses)).await;
-    assert!(why.contains("second cluster"), "{why}");
-}
-
-#[tokio::test]
 async fn mistakes_are_explained() {
     let folder = tempfile::tempdir().unwrap();
     let missing = Embedded::new(folder.path().join("n1")).start().await;
     let why = missing.err().unwrap().to_string();
-    assert!(why.contains("`found`") && why.contains("`join`"), "{why}");
-    let invalid = Embedded::new(folder.path().join("n1"))
-        .name("N 1")
-        .found("shop");
+    assert!(why.contains("`cluster`") && why.contains("`join`"), "{why}");
+    let address = free_address();
+    let replica = Embedded::new(folder.path().join("n1")).listen(&address);
+    let unlisted = replica.clone().cluster(SECRET, [free_address()]);
+    let why = unlisted.start().await.err().unwrap().to_string();
+    assert!(why.contains("is not among"), "{why}");
+    let invalid = replica.name("N 1").cluster(SECRET, [address]);
     let why = invalid.start().await.err().unwrap().to_string();
     assert!(why.contains("N 1") && why.contains("`name`"), "{why}");
     let token = Embedded::new(folder.path().join("n1"))
