@@ -28,7 +28,7 @@ use blake3::Hash;
 use holdfast_server::client::certificates::{IssueCertificate, KeyedCertificate, TlsCertificate};
 use holdfast_server::client::{Client, Config, Revision, SaveError, Secret, WriteError};
 use holdfast_server::client::{ReadError, Reason, transit::TransitKey};
-use holdfast_server::{Embedded, Node, node::Health};
+use holdfast_server::{Embedded, Health, Node};
 use hyper_util::{rt::TokioIo, rt::TokioTimer, service::TowerToHyperService};
 use rustls::{ServerConfig, crypto::aws_lc_rs};
 use serde_json::json;
@@ -73,9 +73,10 @@ async fn main() -> anyhow::Result<()> {
         .cluster(var("CLUSTER_SECRET")?, var("ADDRESSES")?.split(','))
         .recovery_secret(var("RECOVERY_SECRET")?)
         .passphrase(var("PASSPHRASE")?);
+    let context = replica.dir().join("context");
     let node = replica.start().await?;
     // The passphrase does not protect the key for `kvctl` in this folder. If the removal fails, a finding says so.
-    let _ = std::fs::remove_dir_all(node.dir().path().join("context"));
+    let _ = std::fs::remove_dir_all(context);
     let shop = open(&node).await?;
     tokio::select! {
         result = serve(https, &shop, &password) => result?,

@@ -1,27 +1,4 @@
 //! A replica in the program that uses it: no separate server, and reads and writes without a network between.
-//!
-//! ```no_run
-//! use holdfast_server::Embedded;
-//!
-//! # async fn example(secret: &str, recovery_secret: &str) -> Result<(), Box<dyn std::error::Error>> {
-//! let node = Embedded::new("/var/lib/shop/store")
-//!     .listen("10.0.0.1:7101")
-//!     .cluster(secret, ["10.0.0.1:7101", "10.0.0.2:7101", "10.0.0.3:7101"])
-//!     .recovery_secret(recovery_secret)
-//!     .start()
-//!     .await?;
-//!
-//! let client = node.client();
-//! client.put_if_absent("shop/greeting", "hello").await?;
-//! node.shutdown().await;
-//! # Ok(()) }
-//! ```
-//!
-//! A cluster tolerates the loss of one of three replicas, or two of five. If one, most or all replicas have lost their folders,
-//! use [`Embedded::replace`], [`Embedded::recover`] or [`Embedded::restore`].
-//!
-//! Logs go to the program's `tracing` subscriber and measurements to its `metrics` recorder. For health checks, use
-//! [`crate::node::Node::health`].
 
 mod error;
 mod founding;
@@ -52,9 +29,8 @@ pub use self::error::{BootstrapError, EmbeddedError};
 use self::list::Shared;
 pub(crate) use self::waiting::WaitReason;
 use crate::{
-    init::InitOptions,
-    join::JoinOptions,
     node::{IfRemoved, Node},
+    setup::{init::InitOptions, join::JoinOptions},
 };
 
 /// A builder that opens or creates a replica in your program.
@@ -62,6 +38,28 @@ use crate::{
 /// Begin with [`Embedded::new`], describe the replica with [`listen`](Self::listen), [`cluster`](Self::cluster) and
 /// [`recovery_secret`](Self::recovery_secret), and call [`start`](Self::start). Make the same calls at every start of your
 /// program. The calls that describe the replica never fail, because `start` checks their arguments.
+///
+/// If one, most or all replicas have lost their folders, first call [`replace`](Self::replace), [`recover`](Self::recover) or
+/// [`restore`](Self::restore).
+///
+/// # Examples
+///
+/// ```no_run
+/// use holdfast_server::Embedded;
+///
+/// # async fn example(secret: &str, recovery_secret: &str) -> Result<(), Box<dyn std::error::Error>> {
+/// let node = Embedded::new("/var/lib/shop/store")
+///     .listen("10.0.0.1:7101")
+///     .cluster(secret, ["10.0.0.1:7101", "10.0.0.2:7101", "10.0.0.3:7101"])
+///     .recovery_secret(recovery_secret)
+///     .start()
+///     .await?;
+///
+/// let client = node.client();
+/// client.put_if_absent("shop/greeting", "hello").await?;
+/// node.shutdown().await;
+/// # Ok(()) }
+/// ```
 #[derive(Clone)]
 #[must_use = "call `start`"]
 pub struct Embedded {

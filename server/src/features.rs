@@ -2,7 +2,7 @@
 
 pub(crate) mod alerts;
 pub(crate) mod apps;
-pub mod backup;
+pub(crate) mod backup;
 pub(crate) mod certificates;
 pub(crate) mod changes;
 mod conditions;

@@ -39,8 +39,18 @@
 //! }
 //! ```
 //!
-//! [`Embedded`] starts a [`Node`], and repairs one that has lost its folder. [`Node::client`] returns a client of the SDK, which is the
-//! module [`client`]. The other modules do what the commands of `kvd` do, such as [`init`], [`join`], [`backup`] and [`restore`].
+//! | item | purpose |
+//! |---|---|
+//! | [`Embedded`] | describes a replica and starts it; repairs a cluster of which one, most or all folders are lost |
+//! | [`Node`] | the running replica, which stops when you drop it |
+//! | [`Health`] | answers the liveness and readiness probes of your program |
+//! | [`client`] | the SDK; [`Node::client`] returns a client that needs no network |
+//! | [`EmbeddedError`] | why a start or a repair has failed; the module [`error`] has the causes |
+//!
+//! A cluster tolerates the loss of one of three replicas, or two of five. Logs go to your program's `tracing` subscriber, and
+//! measurements to its `metrics` recorder.
+//!
+//! The commands of `kvd` are no part of this library. To run a node as a process of its own, use that program.
 //!
 //! # Features
 //!
@@ -52,40 +62,25 @@
 // Each module uses only those after it: `cli`, `embedded`, `http`, `node`, `api`, `features`, `setup`. What every node does is in
 // the crate `holdfast-kernel`; docs/internals/architecture.md describes the rest.
 
-pub mod embedded;
-#[cfg(feature = "programs")]
-pub mod http;
+pub mod error;
+#[doc(hidden)]
+pub mod internal;
 pub mod node;
 
 mod api;
 #[cfg(feature = "programs")]
 mod cli;
+mod embedded;
 mod features;
+#[cfg(feature = "programs")]
+mod http;
 mod listen;
 mod setup;
 
-#[cfg(feature = "programs")]
-pub use cli::{command, demo, dev, run, telemetry};
 pub use embedded::{Embedded, EmbeddedError};
-pub use features::{
-    backup,
-    recovery::{recover, restore},
-};
+pub use features::recovery::recover::{RecoverError, Recovered, Recovery};
 /// The SDK, for the client of an embedded replica.
 pub use holdfast_client as client;
-#[doc(inline)]
-pub use holdfast_kernel::{
-    dir::{self, configuration},
-    identity::{self, JoinToken, tls},
-    status,
-};
 pub use holdfast_proto::NodeName;
-pub use holdfast_seal::Protector;
-pub use node::Node;
-pub use setup::{init, join, operator};
-
-/// The names of gRPC metadata in requests and responses.
-pub mod observe {
-    #[doc(inline)]
-    pub use holdfast_kernel::gate::native::{CLUSTER, LEADER};
-}
+#[doc(inline)]
+pub use node::{Health, Node};

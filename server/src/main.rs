@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::{Parser as _, error::ContextKind::SuggestedSubcommand};
-use holdfast_server::command::Arguments;
+use holdfast_server::internal::Arguments;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -43,13 +43,13 @@
 //! Not here: the features and the start of a node (`holdfast-server`), the etcd API (`holdfast-etcd`), the SDK, consensus
 //! (`holdfast-raft`), the meaning of a command (`holdfast-core`), the files of the store (`holdfast-disk`).
 //!
-//! Programs use `holdfast-server`, which exports [`dir`], [`identity`] and [`status`] without their hidden items. The rest is
-//! public only for the two crates above this one.
+//! This crate has no stable interface. Its items are public only for `holdfast-server` and `holdfast-etcd`. Programs use
+//! `holdfast-server`, which exports the few error types of [`dir`] and [`identity`] that a failed start can return.
 
 #![allow(
     missing_docs,
     rustdoc::private_intra_doc_links,
-    reason = "most items are internal to the server"
+    reason = "the crate is internal to the server"
 )]
 
 pub mod access;

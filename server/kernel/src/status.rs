@@ -19,7 +19,6 @@ pub fn invalid(message: impl std::fmt::Display) -> Status {
 }
 
 /// What a replicated command answered instead of doing it.
-#[doc(hidden)]
 pub fn refused(refusal: &Refusal) -> Status {
     let mut status = Reason::from(refusal.reason).status(refusal.to_string());
     let metadata = status.metadata_mut();
@@ -68,7 +67,6 @@ pub(crate) fn not_changed(error: &ChangeError) -> Status {
 }
 
 /// A value of an older version is not at hand.
-#[doc(hidden)]
 pub fn no_past(error: &HistoryError) -> Status {
     let reason = match error {
         HistoryError::Rebuilding { .. } => Reason::PastRebuilding,
@@ -78,7 +76,6 @@ pub fn no_past(error: &HistoryError) -> Status {
 }
 
 /// A read at a revision that the state does not keep.
-#[doc(hidden)]
 pub fn not_readable(state: &State, error: &ReadError) -> Status {
     let (reason, found) = match error {
         ReadError::Compacted { oldest } => (Reason::Compacted, *oldest),
@@ -92,7 +89,6 @@ pub fn not_readable(state: &State, error: &ReadError) -> Status {
 }
 
 /// Says so if a revision lies before a restore, and nothing was compacted since.
-#[doc(hidden)]
 pub fn ended_by_restore(state: &State, revision: u64) -> Option<String> {
     // A restore gives the cluster a new id, skips revisions, and compacts up to the skip. A recovery only skips.
     let (cluster, oldest) = (state.cluster()?, state.compacted());
@@ -103,7 +99,6 @@ pub fn ended_by_restore(state: &State, revision: u64) -> Option<String> {
 }
 
 /// What a wait gets when the node stops.
-#[doc(hidden)]
 pub fn closing() -> Status {
     Reason::ShuttingDown.status("this node is stopping; go on at another node of the cluster")
 }

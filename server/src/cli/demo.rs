@@ -25,7 +25,7 @@ use crate::cli::{
 /// Why the demo did not complete.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-pub enum DemoError {
+pub(crate) enum DemoError {
     /// The operating system refused to set up the process.
     #[error("the process could not be set up")]
     Process(#[from] io::Error),
@@ -50,7 +50,7 @@ pub enum DemoError {
 }
 
 /// Runs the demo. Returns `true` if no request has failed and no write was lost.
-pub fn run() -> Result<bool, DemoError> {
+pub(crate) fn run() -> Result<bool, DemoError> {
     // The main thread must start the nodes: on Linux they are killed when the thread that started them ends.
     runtime()?.block_on(async {
         let mut stop = StopSignals::listen()?;

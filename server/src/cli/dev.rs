@@ -1,7 +1,7 @@
 //! `kvd dev`: runs a local cluster, one process for each node, until ctrl-c.
 
 mod access;
-pub mod cluster;
+pub(crate) mod cluster;
 mod http;
 mod ports;
 mod process;
@@ -16,7 +16,7 @@ use holdfast_os::{StopSignals, guarded_fs};
 use serde::Serialize;
 use tempfile::TempDir;
 
-pub use cluster::{ClusterError, LocalCluster};
+pub(crate) use cluster::{ClusterError, LocalCluster};
 
 use holdfast_kernel::dir::files::{self, Mode};
 
@@ -24,7 +24,7 @@ use crate::cli::run::runtime;
 
 /// Options of `kvd dev`.
 #[derive(Clone, Debug)]
-pub struct DevOptions {
+pub(crate) struct DevOptions {
     /// The folder of the cluster. `None` selects a temporary folder.
     pub dir: Option<PathBuf>,
     /// The number of nodes.
@@ -38,7 +38,7 @@ pub struct DevOptions {
 /// Why the local cluster did not start.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-pub enum DevError {
+pub(crate) enum DevError {
     /// The operating system refused to set up the process.
     #[error("the process could not be set up")]
     Process(#[from] io::Error),
@@ -51,7 +51,7 @@ pub enum DevError {
 }
 
 /// Runs a local cluster until the user presses ctrl-c.
-pub fn run(options: &DevOptions) -> Result<(), DevError> {
+pub(crate) fn run(options: &DevOptions) -> Result<(), DevError> {
     // The main thread must start the nodes: on Linux they are killed when the thread that started them ends.
     runtime()?.block_on(serve(options))
 }

@@ -3,15 +3,15 @@
 //! [`command`] parses the command line; each other module is one command or what several commands share.
 //! Nothing outside of this folder depends on it.
 
-pub mod command;
-pub mod demo;
-pub mod dev;
+pub(crate) mod command;
+pub(crate) mod demo;
+pub(crate) mod dev;
 mod orphan;
 mod owner;
 mod recovery_shares;
 mod root_identity;
-pub mod run;
+pub(crate) mod run;
 mod service_dir;
 mod start;
 mod systemd;
-pub mod telemetry;
+pub(crate) mod telemetry;

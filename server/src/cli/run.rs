@@ -24,7 +24,7 @@ use crate::{
 
 /// Options of `kvd run`.
 #[derive(Clone, Debug)]
-pub struct RunOptions {
+pub(crate) struct RunOptions {
     /// The folder of the node.
     pub dir: PathBuf,
     /// The address of the node's HTTP port, which overrides `node.toml`.
@@ -48,7 +48,7 @@ pub struct RunOptions {
 /// Why a node did not start, or stopped unexpectedly.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-pub enum RunError {
+pub(crate) enum RunError {
     /// The folder cannot be used.
     #[error(transparent)]
     Dir(#[from] DirError),
@@ -73,7 +73,7 @@ pub enum RunError {
 }
 
 /// Runs the node until it is told to stop.
-pub fn run(options: &RunOptions) -> Result<(), RunError> {
+pub(crate) fn run(options: &RunOptions) -> Result<(), RunError> {
     set_up_process(options)?;
     let mut owner = AsOwner::of(&options.dir)?;
     let mut dir = NodeDir::open(owner.path())?;

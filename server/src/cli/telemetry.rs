@@ -11,7 +11,7 @@ use tracing_subscriber::{EnvFilter, filter::ParseError, util::TryInitError};
 
 /// The log format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
-pub enum LogFormat {
+pub(crate) enum LogFormat {
     /// Text for people, which is coloured on a terminal.
     #[default]
     Human,
@@ -21,12 +21,12 @@ pub enum LogFormat {
 
 /// The log level: `error`, `warn`, `info`, `debug`, `trace`, or directives like `info,holdfast_raft=debug`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LogLevel(String);
+pub(crate) struct LogLevel(String);
 
 /// Why telemetry did not start.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-pub enum TelemetryError {
+pub(crate) enum TelemetryError {
     /// The process has another logger.
     #[error("logging is already set up")]
     Logs(#[from] TryInitError),
@@ -36,7 +36,7 @@ pub enum TelemetryError {
 }
 
 /// Starts logging to standard error.
-pub fn start_logs(level: &LogLevel, format: LogFormat) -> Result<(), TelemetryError> {
+pub(crate) fn start_logs(level: &LogLevel, format: LogFormat) -> Result<(), TelemetryError> {
     use tracing_subscriber::util::SubscriberInitExt;
     let logs = tracing_subscriber::fmt()
         .with_env_filter(level.filter())
@@ -52,7 +52,7 @@ pub fn start_logs(level: &LogLevel, format: LogFormat) -> Result<(), TelemetryEr
 }
 
 /// Starts collecting metrics; the handle renders them for Prometheus.
-pub fn start_metrics() -> Result<PrometheusHandle, TelemetryError> {
+pub(crate) fn start_metrics() -> Result<PrometheusHandle, TelemetryError> {
     let handle = PrometheusBuilder::new()
         .set_buckets_for_metric(Matcher::Suffix("_seconds".to_owned()), &SECONDS)?
         .install_recorder()?;

@@ -5,7 +5,11 @@ use std::path::PathBuf;
 use holdfast_kernel::{dir::DirError, identity::TokenError};
 use holdfast_proto::{NodeNameError, limits};
 
-use crate::{init::InitError, join::JoinError, node::StartError, restore::RestoreError};
+use crate::{
+    features::recovery::restore::RestoreError,
+    node::StartError,
+    setup::{init::InitError, join::JoinError},
+};
 
 /// Why an embedded replica did not start, or why its repair failed. A failed start leaves nothing running.
 #[derive(Debug, thiserror::Error)]

@@ -23,9 +23,11 @@ use super::{
     waiting::Waiting,
 };
 use crate::{
-    init::init_with_id,
-    join::{JoinError, join},
     node::bind,
+    setup::{
+        init::init_with_id,
+        join::{JoinError, join},
+    },
 };
 
 /// Founds the cluster or joins it, however long that takes. The replica answers with `joining` once it knows of a cluster.

@@ -20,10 +20,12 @@ use holdfast_kernel::{
 };
 
 use super::{Embedded, EmbeddedError, newcomer};
-use crate::{
+use crate::features::{
     backup::{BackupError, BackupReader, Trust},
-    recover::{RecoverError, Recovery},
-    restore::{Holder, RestoreOptions, restore_into},
+    recovery::{
+        recover::{RecoverError, Recovery},
+        restore::{Holder, RestoreOptions, restore_into},
+    },
 };
 
 impl Embedded {

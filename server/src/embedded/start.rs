@@ -15,7 +15,7 @@ use holdfast_kernel::{
 use super::{
     Embedded, EmbeddedError, JOIN_TIMEOUT, Origin, newcomer, repair, secrets, waiting::Waiting,
 };
-use crate::{join::join, node::Node, recover::knows_no_other_node};
+use crate::{features::recovery::recover::knows_no_other_node, node::Node, setup::join::join};
 
 impl Embedded {
     /// Everything before the start of the node: opens the folder, or founds or joins the cluster.

@@ -1,5 +1,5 @@
 //! Recovery: makes a new generation of a cluster from a surviving node or from a backup, while no node runs.
 
 pub(crate) mod kit;
-pub mod recover;
-pub mod restore;
+pub(crate) mod recover;
+pub(crate) mod restore;

@@ -7,14 +7,14 @@ use super::Vitals;
 use crate::node::{Health, Node};
 
 /// Implements [`Vitals`] for a node.
-pub struct NodeVitals {
+pub(crate) struct NodeVitals {
     health: Health,
     replica: Replica,
 }
 
 impl NodeVitals {
     /// Creates the vitals of a running node.
-    pub fn of(node: &Node) -> Self {
+    pub(crate) fn of(node: &Node) -> Self {
         Self {
             health: node.health(),
             replica: node.replica().clone(),

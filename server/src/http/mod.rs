@@ -18,10 +18,10 @@ use axum::{Router, extract::State, http::StatusCode, routing::get};
 use metrics_exporter_prometheus::PrometheusHandle;
 use tokio_util::sync::CancellationToken;
 
-pub use gauges::NodeVitals;
+pub(crate) use gauges::NodeVitals;
 
 /// The source of health, readiness and metrics.
-pub trait Vitals: Send + Sync + 'static {
+pub(crate) trait Vitals: Send + Sync + 'static {
     /// Returns an error with the reason if the process has to be restarted.
     fn live(&self) -> Result<(), String>;
     /// Returns an error with the reason if no requests should be sent to this node.
@@ -35,7 +35,7 @@ pub trait Vitals: Send + Sync + 'static {
 }
 
 /// A running HTTP port. Dropping this value closes the port.
-pub struct HttpServer {
+pub(crate) struct HttpServer {
     address: SocketAddr,
     stop: CancellationToken,
 }
@@ -43,7 +43,7 @@ pub struct HttpServer {
 /// The HTTP port could not be opened.
 #[derive(Debug, thiserror::Error)]
 #[error("the HTTP port {address} of --http cannot be used; {}", holdfast_os::net::listen_advice(.source))]
-pub struct HttpError {
+pub(crate) struct HttpError {
     /// The address at which the port should have been opened.
     pub address: String,
     /// The error of the operating system.
@@ -53,7 +53,7 @@ pub struct HttpError {
 
 impl HttpServer {
     /// Serves `vitals` at `address` (`HOST:PORT`; port 0 selects a free one).
-    pub async fn start(
+    pub(crate) async fn start(
         address: &str,
         vitals: Arc<dyn Vitals>,
         metrics: PrometheusHandle,
@@ -83,7 +83,7 @@ impl HttpServer {
     }
 
     /// Returns the address at which the HTTP port listens.
-    pub fn address(&self) -> SocketAddr {
+    pub(crate) fn address(&self) -> SocketAddr {
         self.address
     }
 }

@@ -168,6 +168,7 @@ impl Node {
     /// * [`StartError::Dir`], [`StartError::NodeKey`] or [`StartError::Replica`] if the folder, its keys or its data cannot be used.
     /// * [`StartError::Cloned`] if another process runs as this member.
     /// * [`StartError::Services`] if the node's threads or its audit log do not start.
+    #[doc(hidden)]
     pub async fn start(dir: NodeDir) -> Result<Self, StartError> {
         Self::start_or(dir, IfRemoved::Report, None).await
     }
@@ -386,11 +387,13 @@ impl Node {
     }
 
     /// Returns the folder of the node.
+    #[doc(hidden)]
     pub fn dir(&self) -> &NodeDir {
         &self.dir
     }
 
     /// Returns the node's Raft replica, for tests and tools.
+    #[doc(hidden)]
     pub fn replica(&self) -> &Replica {
         &self.context.replica
     }
@@ -456,6 +459,7 @@ impl Node {
     /// # Panics
     ///
     /// Panics if it is called outside a tokio runtime.
+    #[doc(hidden)]
     pub fn channel(&self) -> Channel {
         let caller = Caller::embedded(&self.context.cluster);
         connection::channel(self.local.clone(), caller)

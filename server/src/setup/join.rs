@@ -270,7 +270,7 @@ fn refusal(status: &Status) -> Failure {
         | Code::DeadlineExceeded
         | Code::Cancelled => Failure::TryAnother(status.message().to_owned()),
         _ => {
-            let reason = status.metadata().get(crate::status::REASON);
+            let reason = status.metadata().get(holdfast_kernel::status::REASON);
             let reason = reason
                 .and_then(|reason| reason.to_str().ok())
                 .unwrap_or_default();

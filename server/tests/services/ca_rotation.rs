@@ -10,7 +10,7 @@ use holdfast_proto::{
     v1,
 };
 use holdfast_server::{
-    identity::{CertificateAuthority, NodeKey},
+    internal::identity::{CertificateAuthority, NodeKey},
     node::Node,
 };
 use prost::Message as _;

@@ -11,10 +11,15 @@ use holdfast_proto::{
 };
 use holdfast_raft::{Dial as _, PeerNode, Purpose};
 use holdfast_server::{
-    identity::{NodeKey, authority::to_pem},
-    join::{JoinOptions, join},
+    internal::{
+        identity::{
+            NodeKey,
+            authority::to_pem,
+            tls::{NodeTls, PeerDialer},
+        },
+        join::{JoinOptions, join},
+    },
     node::Node,
-    tls::{NodeTls, PeerDialer},
 };
 use tonic::transport::Channel;
 

@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use holdfast_proto::{DESCRIPTORS, v1};
-use holdfast_server::{identity::JoinToken, node::Node};
+use holdfast_server::{internal::identity::JoinToken, node::Node};
 use tonic::{Code, Request};
 use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 
@@ -157,7 +157,7 @@ async fn an_invalid_join_is_refused_with_the_reason() {
     let nodes = Nodes::one().await;
     let node = &nodes.all[0];
     let token = nodes.token(v1::Role::Voter).await;
-    let key = holdfast_server::identity::NodeKey::generate().unwrap();
+    let key = holdfast_server::internal::identity::NodeKey::generate().unwrap();
     let now = std::time::SystemTime::now()
         .duration_since(std::time::UNIX_EPOCH)
         .unwrap()

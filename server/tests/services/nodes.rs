@@ -12,10 +12,11 @@ use holdfast_proto::v1::{
 };
 use holdfast_seal::Protector;
 use holdfast_server::{
-    configuration::NodeConfiguration,
-    dir::NodeDir,
-    init::{InitOptions, init},
-    join::{JoinOptions, join},
+    internal::{
+        dir::{NodeDir, configuration::NodeConfiguration},
+        init::{InitOptions, init},
+        join::{JoinOptions, join},
+    },
     node::Node,
 };
 use tempfile::TempDir;

@@ -14,7 +14,7 @@ use holdfast_proto::{
 };
 use holdfast_seal::{Check, Epoch, Lineage, OsRandom, Protector, RecoveryKey, SetId, Share, Split};
 use holdfast_server::{
-    dir::{KeyUnlock, NodeDir, NodeKeyFileError},
+    internal::dir::{KeyUnlock, NodeDir, NodeKeyFileError},
     node::{Node, StartError},
 };
 

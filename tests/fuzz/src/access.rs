@@ -2,7 +2,7 @@
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use holdfast_proto::{access::Rule, v1};
-use holdfast_server::identity::JoinToken;
+use holdfast_server::internal::identity::JoinToken;
 use prost::Message as _;
 
 /// A join token.

@@ -3,7 +3,7 @@
 use std::{fs, io::Cursor, path::Path};
 
 use holdfast_disk::{Log, LogOptions};
-use holdfast_server::backup::BackupReader;
+use holdfast_server::internal::BackupReader;
 
 /// A segment. If it opens, its entries can be read, and it opens again with the same ones.
 pub(crate) fn log(data: &[u8]) -> bool {

@@ -12,7 +12,7 @@ use std::{
 };
 
 use holdfast_client::{Client, ClientOptions, Context};
-use holdfast_server::{identity::CertificateAuthority, operator::write_context};
+use holdfast_server::internal::{identity::CertificateAuthority, operator::write_context};
 use holdfast_tests::{
     harness::{
         Cluster, ClusterOptions,

@@ -11,7 +11,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use holdfast_server::identity::{CertificateAuthority, NodeKey, authority::to_pem};
+use holdfast_server::internal::identity::{CertificateAuthority, NodeKey, authority::to_pem};
 use holdfast_tests::{harness::Cluster, operator::Operator, recovery};
 
 const TIMEOUT: Duration = Duration::from_secs(30);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use holdfast_client::{Client, Consistency, KeyRange, RangeOptions, Severity};
-use holdfast_server::dir::NodeDir;
+use holdfast_server::internal::dir::NodeDir;
 use holdfast_tests::harness::{Cluster, ClusterOptions, fabric::Link, vm::VmSnapshot};
 
 use crate::{bandwidth::fill, findings::until_found_as};

@@ -11,7 +11,7 @@ use holdfast_client::{
     WatchOptions, WriteError,
 };
 use holdfast_server::{
-    init::{InitOptions, init},
+    internal::init::{InitOptions, init},
     node::Node,
 };
 use holdfast_tests::{

@@ -7,7 +7,7 @@ use std::{
 };
 
 use holdfast_client::Context;
-use holdfast_server::{identity::CertificateAuthority, operator::write_context};
+use holdfast_server::internal::{identity::CertificateAuthority, operator::write_context};
 use holdfast_tests::harness::{
     Cluster, ClusterOptions, http,
     program::{kvctl, kvctl_json, kvd},

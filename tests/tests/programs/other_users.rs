@@ -7,7 +7,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use holdfast_server::{identity::CertificateAuthority, operator::write_context};
+use holdfast_server::internal::{identity::CertificateAuthority, operator::write_context};
 use holdfast_tests::harness::{
     Process, binaries, ports,
     program::{self, ProgramOutput},

@@ -20,7 +20,7 @@ use holdfast_client::{
     Client, Context,
     certificates::{CertificateChain, TrustedRoots},
 };
-use holdfast_server::identity::{
+use holdfast_server::internal::identity::{
     CertificateAuthority, NodeKey,
     authority::{CLOCK_TOLERANCE, to_pem},
 };

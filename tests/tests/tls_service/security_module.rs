@@ -9,7 +9,7 @@ use std::{
     time::SystemTime,
 };
 
-use holdfast_server::identity::{CertificateAuthority, NodeKey, authority::to_pem};
+use holdfast_server::internal::identity::{CertificateAuthority, NodeKey, authority::to_pem};
 use holdfast_tests::harness::{
     Cluster, ClusterOptions, Process, binaries,
     cluster::succeed,

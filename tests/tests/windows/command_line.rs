@@ -6,7 +6,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use holdfast_server::identity::{CertificateAuthority, NodeKey, authority::to_pem};
+use holdfast_server::internal::identity::{CertificateAuthority, NodeKey, authority::to_pem};
 use holdfast_tests::harness::{Process, http, ports};
 use tokio::io::AsyncWriteExt as _;
 

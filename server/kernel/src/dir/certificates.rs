@@ -15,7 +15,6 @@ use crate::{
 
 impl NodeDir {
     /// The node's key with its certificates, which signs its backups.
-    #[doc(hidden)]
     pub fn signing_identity(&self) -> Result<SigningIdentity, DirError> {
         let tls = self.path.join(TLS);
         let read = |name| -> Result<CertificateDer<'static>, DirError> {

@@ -6,7 +6,6 @@ use super::{DirError, NodeDir, files};
 
 impl NodeDir {
     /// The addresses of the members by name, as of the last run. They are needed before the store is open.
-    #[doc(hidden)]
     pub fn last_members(&self) -> BTreeMap<String, String> {
         let text = files::read(&self.data().join(MEMBERS)).unwrap_or_default();
         toml::from_str(&text).unwrap_or_default()
@@ -23,7 +22,6 @@ impl NodeDir {
 
     /// Records that this member runs at `other`, and returns the explanation. Without the record, a copy that is
     /// restarted again and again would take over during the next restart of the original.
-    #[doc(hidden)]
     pub fn mark_cloned(&self, other: &str) -> String {
         let path = self.data().join(CLONED);
         if !path.exists()
@@ -36,7 +34,6 @@ impl NodeDir {
     }
 
     /// The explanation, if the folder was refused before.
-    #[doc(hidden)]
     pub fn cloned(&self) -> Option<String> {
         let other = files::read(&self.data().join(CLONED)).ok()?;
         Some(self.explain_clone(&other))

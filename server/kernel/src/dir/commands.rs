@@ -15,7 +15,6 @@ use serde::Deserialize;
 use tokio::process::Command;
 
 /// The commands in one file.
-#[doc(hidden)]
 pub struct Commands {
     folder: PathBuf,
     file: &'static str,
@@ -23,7 +22,6 @@ pub struct Commands {
 }
 
 /// Why a command did not run or failed.
-#[doc(hidden)]
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct CommandError(String);
@@ -39,7 +37,6 @@ struct Definition {
 
 impl Commands {
     /// The commands in `file` of the node's folder. Messages call each of them a `noun`.
-    #[doc(hidden)]
     pub fn new(folder: &Path, file: &'static str, noun: &'static str) -> Self {
         Self {
             folder: folder.to_owned(),
@@ -48,13 +45,11 @@ impl Commands {
         }
     }
 
-    #[doc(hidden)]
     pub async fn names(&self) -> Result<Vec<String>, CommandError> {
         Ok(self.all().await?.into_keys().collect())
     }
 
     /// Runs a command with one more environment variable, and returns what it prints.
-    #[doc(hidden)]
     pub async fn run(
         &self,
         name: &str,

@@ -45,10 +45,6 @@ pub struct UnfinishedDir {
     key: NodeKey,
 }
 
-/// Former name of [`IssuedCertificates`].
-#[deprecated = "use `IssuedCertificates`"]
-pub type Papers<'a> = IssuedCertificates<'a>;
-
 /// The certificates that a new node gets from its cluster.
 pub struct IssuedCertificates<'a> {
     /// The certificate of the cluster CA.
@@ -98,7 +94,6 @@ impl UnfinishedDir {
     }
 
     /// Gives up what was interrupted in a folder, so that `maker` begins there with a new key. Leaves other folders alone.
-    #[doc(hidden)]
     pub fn start_over(path: &Path, maker: Maker) -> Result<(), DirError> {
         if !matches!(inspect(path)?, Found::Unfinished(_)) {
             return Ok(());
@@ -142,7 +137,6 @@ impl UnfinishedDir {
     }
 
     /// An empty folder for the first snapshot of the store.
-    #[doc(hidden)]
     pub fn data(&self) -> Result<PathBuf, DirError> {
         let data = self.path.join(DATA);
         remove_folder(&data)?;
@@ -151,7 +145,6 @@ impl UnfinishedDir {
     }
 
     /// Stores the node key, under its protector.
-    #[doc(hidden)]
     pub fn keep_node_key(
         &self,
         key: &holdfast_seal::NodeKey,
@@ -162,7 +155,6 @@ impl UnfinishedDir {
     }
 
     /// Stores the CA that is replacing the one in use.
-    #[doc(hidden)]
     pub fn keep_next_authority(&self, next: &CertificateAuthority) -> Result<(), DirError> {
         let folder = self.path.join(TLS).join(NEXT);
         files::create_private_folder(&folder)?;
@@ -174,7 +166,6 @@ impl UnfinishedDir {
     }
 
     /// Stores which backup the folder is restored from.
-    #[doc(hidden)]
     pub fn keep_backup_id(&self, backup: BackupId) -> Result<(), DirError> {
         let starts = Starts {
             backup: Some(backup),
@@ -189,7 +180,6 @@ impl UnfinishedDir {
     }
 
     /// The folder of the audit log.
-    #[doc(hidden)]
     pub fn audit(&self) -> PathBuf {
         self.path.join(super::AUDIT)
     }

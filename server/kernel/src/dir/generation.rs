@@ -11,18 +11,15 @@ use super::{
 
 impl NodeDir {
     /// Fixed when the node joins, or is recovered.
-    #[doc(hidden)]
     pub fn generation(&self) -> Result<SignedGeneration, DirError> {
         Ok(read(&self.data().join(GENERATION))?.unwrap_or_default())
     }
 
-    #[doc(hidden)]
     pub fn superseded_by(&self) -> Result<Option<SignedGeneration>, DirError> {
         read(&self.data().join(SUPERSEDED))
     }
 
     /// Records that the cluster was recovered without this node, so that it does not start again.
-    #[doc(hidden)]
     pub fn mark_superseded(&self, later: &SignedGeneration) -> Result<(), DirError> {
         // First, because a node that is only fenced cannot be recovered.
         files::write_atomically(
@@ -35,7 +32,6 @@ impl NodeDir {
 }
 
 /// Stores an encoded generation in the data folder of a new node.
-#[doc(hidden)]
 pub fn write_generation(data: &Path, encoded: &[u8]) -> Result<(), DirError> {
     files::write_atomically(&data.join(GENERATION), encoded, Mode::Private)
 }
@@ -52,7 +48,6 @@ pub(crate) fn why_superseded(later: &v1::Generation) -> String {
 }
 
 /// A time for people.
-#[doc(hidden)]
 pub fn utc(at_ms: u64) -> String {
     let at = holdfast_proto::Timestamp::from_millis(at_ms);
     format!("{} UTC", at.to_short_text())

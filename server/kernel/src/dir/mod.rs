@@ -28,23 +28,18 @@
 
 mod certificates;
 mod cloned;
-#[doc(hidden)]
 pub mod commands;
 pub mod configuration;
 mod create;
 mod error;
 pub mod files;
-#[doc(hidden)]
 pub mod generation;
 mod lock;
 mod moved;
 mod nested;
 mod next_ca;
-#[doc(hidden)]
 pub mod node_key;
-#[doc(hidden)]
 pub mod replace_data;
-#[doc(hidden)]
 pub mod starts;
 mod tls_keys;
 
@@ -63,14 +58,9 @@ use self::{
 pub use self::{
     create::{IssuedCertificates, Maker, UnfinishedDir},
     error::DirError,
+    nested::refuse_nested,
     node_key::{KeyUnlock, NodeKeyFileError},
 };
-
-#[doc(hidden)]
-pub use self::nested::refuse_nested;
-
-#[allow(deprecated, reason = "programs may use the former name")]
-pub use self::create::Papers;
 
 /// The folder of a complete node, locked for this process.
 pub struct NodeDir {
@@ -118,7 +108,6 @@ impl NodeDir {
     }
 
     /// Opens a folder only for its keys. Its data may be lost or damaged.
-    #[doc(hidden)]
     pub fn open_without_data(path: &Path) -> Result<Self, DirError> {
         // Read this first, so that no lock file is created in a foreign folder.
         let configuration = read_configuration(path)?;
@@ -126,7 +115,6 @@ impl NodeDir {
     }
 
     /// For reading the keys of a node that may be running.
-    #[doc(hidden)]
     pub fn open_without_lock(path: &Path) -> Result<Self, DirError> {
         Ok(Self::new(path, read_configuration(path)?, None))
     }
@@ -163,7 +151,6 @@ impl NodeDir {
     }
 
     /// Hands what unlocks the node key over to the node that replaces this one.
-    #[doc(hidden)]
     pub fn take_unlock(&mut self) -> KeyUnlock {
         std::mem::take(&mut self.unlock)
     }
@@ -193,19 +180,16 @@ impl NodeDir {
     }
 
     /// The folder of the audit log.
-    #[doc(hidden)]
     pub fn audit(&self) -> PathBuf {
         self.path.join(AUDIT)
     }
 
     /// The folder of the embedded client's caches.
-    #[doc(hidden)]
     pub fn client_caches(&self) -> PathBuf {
         self.path.join("client-caches")
     }
 
     /// The folder of the node's backups.
-    #[doc(hidden)]
     pub fn backups(&self) -> PathBuf {
         let folder = self.configuration.backup.folder.clone();
         folder.map_or_else(|| self.path.join(BACKUPS), |folder| self.path.join(folder))
@@ -223,7 +207,6 @@ impl NodeDir {
     }
 
     /// Whether the store has a log. Without one, the node cannot have accepted a write.
-    #[doc(hidden)]
     pub fn has_log(&self) -> bool {
         fs::read_dir(self.data().join("log")).is_ok_and(|mut log| log.next().is_some())
     }
@@ -237,12 +220,10 @@ impl NodeDir {
     }
 
     /// Whether a listed replica refuses writes until a majority of its list has joined its cluster.
-    #[doc(hidden)]
     pub fn awaits_majority(&self) -> bool {
         self.path.join(AWAITS_MAJORITY).exists()
     }
 
-    #[doc(hidden)]
     pub fn set_awaits_majority(&self, awaits: bool) -> Result<(), DirError> {
         let path = self.path.join(AWAITS_MAJORITY);
         if awaits {
@@ -253,13 +234,11 @@ impl NodeDir {
     }
 
     /// Whether the node has learned of its removal.
-    #[doc(hidden)]
     pub fn knows_removal(&self) -> bool {
         self.data().join(REMOVED).exists()
     }
 
     /// Stores that for a start at which no peer answers. The node also works without it.
-    #[doc(hidden)]
     pub fn note_removal(&self, is_removed: bool) {
         let path = self.data().join(REMOVED);
         let noted = match (is_removed, self.knows_removal()) {
@@ -321,7 +300,6 @@ impl NodeDir {
         Ok(())
     }
 
-    #[doc(hidden)]
     pub fn check_not_fenced(&self) -> Result<(), DirError> {
         let (data, fenced) = (self.data(), self.data().join(FENCED));
         if fenced.is_file() {
@@ -405,7 +383,6 @@ fn data_mark(configuration: &NodeConfiguration) -> String {
     )
 }
 
-#[doc(hidden)]
 pub const CONFIGURATION: &str = "node.toml";
 const LOCK: &str = "lock";
 /// Only the operator writes them, also before the folder has a node.
@@ -415,18 +392,15 @@ const OPERATOR_FILES: [&str; 4] = [
     "backup-commands.toml",
     "certificate-issuers.toml",
 ];
-#[doc(hidden)]
 pub const TLS: &str = "tls";
 pub(crate) const CA_CERTIFICATE: &str = "ca.crt";
 pub(crate) const CA_KEY: &str = "ca.key";
 const NODE_CERTIFICATE: &str = "node.crt";
 const NODE_KEY: &str = "node.key";
-#[doc(hidden)]
 pub const CONTEXT: &str = "context";
 const AUDIT: &str = "audit";
 const KEYRING: &str = "keyring";
 const BACKUPS: &str = "backups";
-#[doc(hidden)]
 pub const DATA: &str = "data";
 const DATA_MARK: &str = "node";
 const STARTED: &str = "started";

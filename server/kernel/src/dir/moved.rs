@@ -57,7 +57,6 @@ impl NodeDir {
     }
 
     /// The addresses of peers that [`NodeDir::move_to`] stored.
-    #[doc(hidden)]
     pub fn moved_peers(&self) -> Result<BTreeMap<String, String>, DirError> {
         let path = self.path.join(PEERS);
         if !path.is_file() {
@@ -71,7 +70,6 @@ impl NodeDir {
     }
 
     /// Forgets them, once the member list has the new addresses.
-    #[doc(hidden)]
     pub fn forget_moved_peers(&self) -> Result<(), DirError> {
         files::remove(&self.path.join(PEERS))
     }
@@ -105,7 +103,6 @@ impl NodeDir {
 
 impl NodeConfiguration {
     /// Changes the address, and every listener of the old host.
-    #[doc(hidden)]
     pub fn move_to(&mut self, own: &str, listen: Option<&str>) {
         let old = self.clone();
         self.advertise = own.to_owned();

@@ -36,7 +36,6 @@ impl NodeDir {
     }
 
     /// The next CA, if this node has its key.
-    #[doc(hidden)]
     pub fn next_authority(&self) -> Result<Option<CertificateAuthority>, DirError> {
         let next = self.next();
         if !next.join(CA_KEY).is_file() {

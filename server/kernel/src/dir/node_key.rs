@@ -90,13 +90,11 @@ pub(crate) fn open_or_make(dir: &NodeDir, unlock: &KeyUnlock) -> Result<NodeKey,
     Ok(key)
 }
 
-#[doc(hidden)]
 pub fn exists(dir: &NodeDir) -> bool {
     dir.keyring().join(NODE_KEY).exists()
 }
 
 /// Opens the node key of a folder, if there is one.
-#[doc(hidden)]
 pub fn open(dir: &NodeDir, unlock: &KeyUnlock) -> Result<Option<NodeKey>, NodeKeyFileError> {
     let protector = dir.configuration().key_protector;
     let path = dir.keyring().join(NODE_KEY);
@@ -160,14 +158,12 @@ pub(crate) fn keep(
 /// Reads the passphrase or credential for the node key of a folder. A passphrase comes from `passphrase_fd`, from
 /// `$HOLDFAST_PASSPHRASE`, or from a prompt (twice for a new key), in this order; a credential from systemd's credentials
 /// folder.
-#[doc(hidden)]
 pub fn unlock(dir: &NodeDir, passphrase_fd: Option<u32>) -> Result<KeyUnlock, NodeKeyFileError> {
     let is_new = !dir.keyring().join(NODE_KEY).exists();
     unlock_as(dir.configuration().key_protector, is_new, passphrase_fd)
 }
 
 /// As [`unlock`], for a folder that may not exist yet.
-#[doc(hidden)]
 pub fn unlock_as(
     protector: Protector,
     is_new: bool,
@@ -262,6 +258,5 @@ fn how_to_unlock(protector: Protector) -> &'static str {
 }
 
 const NODE_KEY: &str = "node.key";
-#[doc(hidden)]
 pub const PASSPHRASE: &str = "HOLDFAST_PASSPHRASE";
 const CREDENTIAL: &str = "holdfast-node-key";

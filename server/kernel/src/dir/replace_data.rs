@@ -22,14 +22,12 @@ use super::{
 };
 
 /// The folder for work in progress. Deleted on drop.
-#[doc(hidden)]
 pub struct Workspace {
     data: PathBuf,
 }
 
 impl Workspace {
     /// Copies the log and the snapshots, because opening them changes them.
-    #[doc(hidden)]
     pub fn create(data: &Path) -> Result<Self, DirError> {
         let this = Self {
             data: data.to_owned(),
@@ -47,24 +45,20 @@ impl Workspace {
         Ok(this)
     }
 
-    #[doc(hidden)]
     pub fn path(&self) -> PathBuf {
         self.data.join(WORKSPACE)
     }
 
     /// The copy of the old data.
-    #[doc(hidden)]
     pub fn copy(&self) -> PathBuf {
         self.path().join("old")
     }
 
-    #[doc(hidden)]
     pub fn new_data(&self) -> PathBuf {
         self.path().join("new")
     }
 
     /// Puts the new data in place. Returns the folder with the old.
-    #[doc(hidden)]
     pub fn commit(&self, dir: &NodeDir, revision: u64) -> Result<PathBuf, DirError> {
         let (new, mark) = (self.new_data(), data_mark(&dir.configuration));
         files::write_atomically(&new.join(DATA_MARK), mark.as_bytes(), Mode::Private)?;
@@ -73,7 +67,6 @@ impl Workspace {
     }
 
     /// Like [`Workspace::commit`], with everything of a new node whose folder is in this workspace.
-    #[doc(hidden)]
     pub fn commit_node(&self, node: &NodeDir, revision: u64) -> Result<PathBuf, DirError> {
         let new = self.new_data();
         files::remove(&node.path.join(LOCK))?;
@@ -92,7 +85,6 @@ impl Workspace {
     }
 
     /// Where the recovery with this revision keeps the data from before.
-    #[doc(hidden)]
     pub fn old_data(data: &Path, revision: u64) -> PathBuf {
         data.join(format!("{BEFORE}{revision}"))
     }

@@ -120,7 +120,6 @@ impl RecoverCalls {
 }
 
 impl NodeDir {
-    #[doc(hidden)]
     pub fn starts(&self) -> Result<Starts, DirError> {
         let path = self.path.join(STARTS);
         let damaged = |_| io::Error::other("it is damaged; delete it");
@@ -132,7 +131,6 @@ impl NodeDir {
     }
 
     /// Writes only if something changes, so an ordinary start needs no space.
-    #[doc(hidden)]
     pub fn update_starts<R>(&self, change: impl FnOnce(&mut Starts) -> R) -> Result<R, DirError> {
         static UPDATING: Mutex<()> = Mutex::new(());
         let _only_one = UPDATING.lock();

@@ -22,7 +22,6 @@ use super::{
 
 impl NodeDir {
     /// Encrypts the keys that are still plaintext: those of a new folder, or of an earlier release.
-    #[doc(hidden)]
     pub fn protect_keys(&self) -> Result<(), DirError> {
         let tls = self.path.join(TLS);
         let paths = [
@@ -47,14 +46,12 @@ impl NodeDir {
     }
 
     /// Whether the keys are protected, but an operator's key lies beside them.
-    #[doc(hidden)]
     pub fn exposes_context(&self) -> bool {
         let is_key = |entry: fs::DirEntry| entry.path().extension().is_some_and(|it| it == "key");
         self.protects_keys()
             && fs::read_dir(self.path.join(CONTEXT)).is_ok_and(|all| all.flatten().any(is_key))
     }
 
-    #[doc(hidden)]
     pub fn has_sealed_keys(&self) -> bool {
         is_sealed(&self.path.join(TLS).join(NODE_KEY)) == Some(true)
     }

@@ -66,7 +66,6 @@ impl CertificateAuthority {
     }
 
     /// A new CA for a cluster whose id depends on the CA's public key.
-    #[doc(hidden)]
     pub fn create_with_id(
         id: impl FnOnce(&[u8]) -> String,
         now: SystemTime,
@@ -232,7 +231,6 @@ impl CertificateAuthority {
     }
 
     /// A temporary certificate says so itself, because the cluster may lose its entry in a restore.
-    #[doc(hidden)]
     pub fn sign_marked(
         &self,
         name: &str,
@@ -256,7 +254,6 @@ impl CertificateAuthority {
 
     /// A certificate for root on the machine of a member. It has the member's id, because a later member may get the
     /// same name.
-    #[doc(hidden)]
     pub fn sign_node_root(
         &self,
         id: NodeId,
@@ -364,7 +361,6 @@ fn address_names(address: &str) -> Result<Vec<SanType>, AuthorityError> {
     )?])
 }
 
-#[doc(hidden)]
 pub fn parameters(
     cluster: &str,
     common_name: &str,
@@ -391,7 +387,6 @@ pub fn parameters(
     parameters
 }
 
-#[doc(hidden)]
 pub fn signing(error: rcgen::Error) -> AuthorityError {
     AuthorityError::Signing(error.to_string())
 }

@@ -19,7 +19,6 @@ use super::{
 };
 
 /// Signs with the key of the node that starts the generation.
-#[doc(hidden)]
 pub fn sign(
     content: v1::Generation,
     key: &NodeKey,
@@ -40,7 +39,6 @@ pub(crate) fn attach(generation: &SignedGeneration, metadata: &mut MetadataMap) 
 }
 
 /// The attached generation and the key of its signer, if it is later than `own` and a node of the cluster has signed it.
-#[doc(hidden)]
 pub fn later(metadata: &MetadataMap, own: u64, trust: &Trust) -> Option<(SignedGeneration, Bytes)> {
     let found = SignedGeneration::decode(&metadata.get_bin(PROOF)?.to_bytes().ok()?)?;
     let SignedGeneration { content, signed } = &found;

@@ -14,13 +14,9 @@ pub struct NodeKey {
 }
 
 /// A node's key, its certificate, and the certificate of the CA that signed it.
-#[doc(hidden)]
 pub struct SigningIdentity {
-    #[doc(hidden)]
     pub key: NodeKey,
-    #[doc(hidden)]
     pub certificate: CertificateDer<'static>,
-    #[doc(hidden)]
     pub ca: CertificateDer<'static>,
 }
 
@@ -80,7 +76,6 @@ impl NodeKey {
     }
 
     /// Signs a message: ECDSA with SHA-256, DER.
-    #[doc(hidden)]
     pub fn sign(&self, message: &[u8]) -> Result<Vec<u8>, KeyError> {
         rcgen::SigningKey::sign(&self.pair, message).map_err(unusable)
     }
@@ -110,7 +105,6 @@ impl NodeKey {
 }
 
 /// Verifies what [`NodeKey::sign`] has signed with the key of a certificate.
-#[doc(hidden)]
 pub fn is_signed_by(signer: &X509Certificate<'_>, message: &[u8], signature: &[u8]) -> bool {
     let key = &signer.public_key().subject_public_key.data;
     let provider = rustls::crypto::aws_lc_rs::default_provider();
@@ -138,7 +132,6 @@ impl PublicKey {
     }
 
     /// From a SubjectPublicKeyInfo (DER). The holder must have proved possession of the private key earlier.
-    #[doc(hidden)]
     pub fn from_der(der: &[u8]) -> Result<Self, KeyError> {
         let info = SubjectPublicKeyInfo::from_der(der)
             .map_err(|error| KeyError::Request(error.to_string()))?;

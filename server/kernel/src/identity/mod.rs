@@ -10,7 +10,6 @@
 //! request. (2) Serial numbers are random. (3) Nothing here reads a clock: the time is an argument.
 
 pub mod authority;
-#[doc(hidden)]
 pub mod generation;
 pub mod keys;
 pub mod tls;
@@ -24,9 +23,7 @@ use holdfast_proto::NodeName;
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 pub use authority::{AuthorityError, CaPin, CertificateAuthority};
-#[doc(hidden)]
-pub use keys::SigningIdentity;
-pub use keys::{KeyError, NodeKey, PublicKey};
+pub use keys::{KeyError, NodeKey, PublicKey, SigningIdentity};
 pub use token::{JoinToken, TokenError};
 
 /// The holder of a certificate.

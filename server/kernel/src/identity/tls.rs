@@ -16,7 +16,6 @@ pub mod dial;
 pub mod listen;
 mod own;
 pub mod release;
-#[doc(hidden)]
 pub mod signature;
 pub mod trust;
 mod turns;
@@ -34,14 +33,13 @@ use rustls::{ClientConfig, ServerConfig, crypto::CryptoProvider, sign::Certified
 use rustls_pki_types::{CertificateDer, pem::PemObject};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
-#[doc(hidden)]
-pub use self::{client::ClientCertificate, listen::incoming_with};
-pub use addresses::PeerAddresses;
-pub use dial::PeerDialer;
-pub use listen::{PeerStream, incoming};
-#[doc(hidden)]
-pub use trust::CertificateStatus;
-pub use trust::{Trust, TrustSource};
+pub use self::{
+    addresses::PeerAddresses,
+    client::ClientCertificate,
+    dial::PeerDialer,
+    listen::{PeerStream, incoming, incoming_with},
+    trust::{CertificateStatus, Trust, TrustSource},
+};
 pub(crate) use turns::RenewsLeases;
 
 use self::{
@@ -77,13 +75,6 @@ impl Verified {
         }
     }
 }
-
-/// Former name of [`TrustSource`].
-#[deprecated = "use `TrustSource`"]
-pub type Voucher = TrustSource;
-/// Former name of [`Verified`].
-#[deprecated = "use `Verified`"]
-pub type Vouched = Verified;
 
 /// A node's certificate, key and trust. Cheap to clone; a renewed certificate reaches all clones.
 #[derive(Clone)]
@@ -212,7 +203,6 @@ impl NodeTls {
     }
 
     /// For the etcd port, whose older clients need TLS 1.2 or HTTP/1.1. rustls has only AEAD suites with forward secrecy.
-    #[doc(hidden)]
     pub fn etcd_server_config(&self) -> Arc<ServerConfig> {
         let versions = [&rustls::version::TLS13, &rustls::version::TLS12];
         self.server_config_for(&versions, &[HTTP2, b"http/1.1"])
@@ -285,7 +275,6 @@ impl NodeTls {
 }
 
 /// A client configuration up to the choice of its own certificate.
-#[doc(hidden)]
 pub fn client_builder(
     verifier: Arc<dyn rustls::client::danger::ServerCertVerifier>,
 ) -> rustls::ConfigBuilder<ClientConfig, rustls::client::WantsClientCert> {
@@ -297,7 +286,6 @@ pub fn client_builder(
 }
 
 /// aws-lc-rs, with X25519MLKEM768 first.
-#[doc(hidden)]
 pub fn provider() -> Arc<CryptoProvider> {
     static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
         let mut provider = rustls::crypto::aws_lc_rs::default_provider();

@@ -44,7 +44,6 @@ impl JoinToken {
     }
 
     /// The token with a secret that several nodes derive from another one.
-    #[doc(hidden)]
     pub fn derived(
         cluster_id: &str,
         ca_pin: CaPin,

@@ -20,7 +20,7 @@ struct Arguments {
 
 fn main() -> io::Result<()> {
     let Arguments { share } = Arguments::parse();
-    let kvd = holdfast_server::command::Arguments::command().mut_subcommands(with_optional_dir);
+    let kvd = holdfast_server::internal::Arguments::command().mut_subcommands(with_optional_dir);
     let kvagent = kvagent::Arguments::command();
     write_completions(kvd.clone(), &share)?;
     write_completions(kvagent.clone(), &share)?;

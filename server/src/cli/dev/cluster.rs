@@ -24,7 +24,7 @@ use crate::setup::{
 };
 
 /// A running cluster of child processes on this machine, with an operator context for it.
-pub struct LocalCluster {
+pub(crate) struct LocalCluster {
     nodes: Vec<LocalNode>,
     context: PathBuf,
     etcd_plaintext: bool,
@@ -33,7 +33,7 @@ pub struct LocalCluster {
 /// Why a local cluster did not start.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-pub enum ClusterError {
+pub(crate) enum ClusterError {
     /// A port is in use.
     #[error(
         "port {port} is in use, perhaps by another cluster; choose other ports with --base-port"
@@ -96,7 +96,7 @@ impl LocalCluster {
     /// Starts the cluster in a folder with at least `count` nodes, and creates missing ones.
     ///
     /// `base` is the first port; `None`: any free ports. With `etcd_plaintext` the etcd API is served without TLS.
-    pub async fn start(
+    pub(crate) async fn start(
         dir: &Path,
         count: usize,
         base: Option<u16>,
@@ -140,22 +140,22 @@ impl LocalCluster {
     }
 
     /// Returns the nodes of the cluster, ordered by name.
-    pub fn nodes(&self) -> &[LocalNode] {
+    pub(crate) fn nodes(&self) -> &[LocalNode] {
         &self.nodes
     }
 
     /// Returns the path of the operator's context.
-    pub fn context_path(&self) -> &Path {
+    pub(crate) fn context_path(&self) -> &Path {
         &self.context
     }
 
     /// Loads the operator's context.
-    pub fn context(&self) -> Result<Context, ContextError> {
+    pub(crate) fn context(&self) -> Result<Context, ContextError> {
         Context::load(&self.context)
     }
 
     /// Kills a node with SIGKILL.
-    pub async fn kill(&mut self, name: &str) -> Result<(), ClusterError> {
+    pub(crate) async fn kill(&mut self, name: &str) -> Result<(), ClusterError> {
         let node = self.node(name)?;
         let failed = |source| ClusterError::Spawn {
             name: name.to_owned(),
@@ -165,7 +165,7 @@ impl LocalCluster {
     }
 
     /// Restarts a node and waits until it is ready.
-    pub async fn restart(&mut self, name: &str) -> Result<(), ClusterError> {
+    pub(crate) async fn restart(&mut self, name: &str) -> Result<(), ClusterError> {
         let index = self.nodes.iter().position(|node| node.name == name);
         let index = index.ok_or_else(|| ClusterError::Request(format!("there is no {name}")))?;
         self.spawn(index)?;
@@ -173,7 +173,7 @@ impl LocalCluster {
     }
 
     /// Waits until a node exits unexpectedly.
-    pub async fn next_end(&mut self) -> Ended {
+    pub(crate) async fn next_end(&mut self) -> Ended {
         loop {
             for node in &mut self.nodes {
                 if let Some(status) = node.exited() {
@@ -190,7 +190,7 @@ impl LocalCluster {
     }
 
     /// Stops the nodes one after the other, so that each can transfer leadership to a running one.
-    pub async fn stop(&mut self) {
+    pub(crate) async fn stop(&mut self) {
         let last = self.nodes.len().saturating_sub(1);
         for (index, node) in self.nodes.iter_mut().enumerate() {
             // Without a majority, leadership cannot be transferred.

@@ -13,7 +13,7 @@ use tokio::process::{Child, ChildStdin, Command};
 use super::{http, ports::Addresses};
 
 /// A node of a local cluster: its folder, its addresses, and its process while it runs.
-pub struct LocalNode {
+pub(crate) struct LocalNode {
     pub(super) name: String,
     pub(super) dir: PathBuf,
     pub(super) listen: String,
@@ -26,7 +26,7 @@ pub struct LocalNode {
 }
 
 /// A process that exited unexpectedly.
-pub struct Ended {
+pub(crate) struct Ended {
     /// The node's name.
     pub name: String,
     /// The folder of the node.
@@ -49,37 +49,37 @@ impl LocalNode {
     }
 
     /// Returns the name of the node.
-    pub fn name(&self) -> &str {
+    pub(crate) fn name(&self) -> &str {
         &self.name
     }
 
     /// Returns the folder of the node.
-    pub fn dir(&self) -> &Path {
+    pub(crate) fn dir(&self) -> &Path {
         &self.dir
     }
 
     /// Returns the address of the node's etcd API.
-    pub fn etcd(&self) -> &str {
+    pub(crate) fn etcd(&self) -> &str {
         &self.etcd
     }
 
     /// Returns the node's address for clients and peers.
-    pub fn listen(&self) -> &str {
+    pub(crate) fn listen(&self) -> &str {
         &self.listen
     }
 
     /// Returns the address of the node's HTTP port.
-    pub fn http(&self) -> &str {
+    pub(crate) fn http(&self) -> &str {
         &self.http
     }
 
     /// Returns the id of the node's process, while the node runs.
-    pub fn pid(&self) -> Option<u32> {
+    pub(crate) fn pid(&self) -> Option<u32> {
         self.process.as_ref().and_then(Child::id)
     }
 
     /// Returns the path of the node's log file.
-    pub fn log(&self) -> PathBuf {
+    pub(crate) fn log(&self) -> PathBuf {
         self.dir.with_extension("log")
     }
 

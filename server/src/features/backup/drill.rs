@@ -9,7 +9,7 @@ use super::{BackupError, BackupReader, Lock, Trust};
 
 /// The result of a test restore.
 #[derive(Debug)]
-pub struct Drilled {
+pub(crate) struct Drilled {
     /// The number of keys in the restored store.
     pub keys: u64,
     /// The number of older values in the restored store.
@@ -19,7 +19,7 @@ pub struct Drilled {
 }
 
 /// Verifies the signature of a backup, reads every row, and compares the hash of the state with the backup's header.
-pub fn verify(
+pub(crate) fn verify(
     mut backup: BackupReader,
     trust: &Trust,
     lock: &Lock<'_>,
@@ -33,7 +33,7 @@ pub fn verify(
 }
 
 /// Restores a backup into the folder `scratch`, opens a store there, and compares the hash of its state.
-pub fn drill(
+pub(crate) fn drill(
     mut backup: BackupReader,
     trust: &Trust,
     lock: &Lock<'_>,

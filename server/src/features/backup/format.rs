@@ -37,7 +37,7 @@ const END_BYTES: u64 = 12;
 
 /// How to decrypt a backup.
 #[derive(Debug)]
-pub enum Lock<'a> {
+pub(crate) enum Lock<'a> {
     /// Uses no key, so only unencrypted backups can be read.
     None,
     /// Decrypts the backup with this key.
@@ -201,27 +201,27 @@ impl BackupReader {
     }
 
     /// Returns the header of the backup.
-    pub fn header(&self) -> &BackupHeader {
+    pub(crate) fn header(&self) -> &BackupHeader {
         &self.header
     }
 
     /// Returns whether the body of the backup is encrypted.
-    pub fn is_sealed(&self) -> bool {
+    pub(crate) fn is_sealed(&self) -> bool {
         self.header.body() == BackupBody::Sealed
     }
 
     /// Returns the path of the backup's file.
-    pub fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 
     /// Returns the length of the backup's file in bytes.
-    pub fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         self.bytes
     }
 
     /// Reads every byte of the backup, and verifies its signature.
-    pub fn check(&mut self, trust: &Trust) -> Result<(), BackupError> {
+    pub(crate) fn check(&mut self, trust: &Trust) -> Result<(), BackupError> {
         match trust {
             // Its checksum was verified when it was opened.
             Trust::AsItSays if self.is_snapshot => return Ok(()),
@@ -254,7 +254,7 @@ impl BackupReader {
     }
 
     /// Opens the snapshot in the backup.
-    pub fn archive(self, lock: &Lock<'_>) -> Result<Box<dyn Read + Send>, BackupError> {
+    pub(crate) fn archive(self, lock: &Lock<'_>) -> Result<Box<dyn Read + Send>, BackupError> {
         self.body(lock)?.snapshot(None)
     }
 

@@ -41,13 +41,14 @@ use holdfast_proto::v1::{self, backup_server::BackupServer};
 use tokio_util::task::TaskTracker;
 use tonic::service::RoutesBuilder;
 
-pub(crate) use self::{backups::Backups, content::Content};
-pub use self::{
+pub use self::format::BackupReader;
+pub(crate) use self::{
+    backups::Backups,
+    content::Content,
     drill::{Drilled, drill, verify},
-    format::{BackupReader, Lock},
+    format::Lock,
     signature::Trust,
 };
-pub use holdfast_kernel::dir::configuration::BackupSettings;
 
 /// The backups of this node.
 pub(crate) struct Backup(Arc<Backups>);

@@ -10,7 +10,7 @@ use x509_parser::prelude::{ASN1Time, FromDer, X509Certificate};
 
 /// Which signatures of backups are accepted.
 #[derive(Clone, Debug)]
-pub enum Trust {
+pub(crate) enum Trust {
     /// Accepts the signatures of nodes with a certificate of this CA.
     Authority(CertificateDer<'static>),
     /// Accepts the signatures of nodes with a certificate of the CA that the backup contains. This proves that the file is

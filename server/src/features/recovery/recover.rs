@@ -1,17 +1,5 @@
 //! `kvd recover`: makes a stopped survivor the only voter of its cluster, with everything in its log.
 //!
-//! ```no_run
-//! use holdfast_server::Embedded;
-//!
-//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-//! let replica = Embedded::new("/var/lib/shop/store");
-//! let recovery = replica.recover().await?;
-//! println!("{recovery}"); // what it has, and what may be missing
-//! recovery.apply().await?;
-//! let node = replica.start().await?;
-//! # Ok(()) }
-//! ```
-//!
 //! Invariant: the data is unchanged until [`Recovery::apply`] replaces it, in one step as far as a later start can tell.
 
 mod copy;
@@ -50,7 +38,7 @@ use self::{
 use crate::features::backup::Content;
 
 /// A recovery that is prepared, but not applied yet. Its `Display` is the report for the operator: what the surviving node
-/// has, and what may be missing.
+/// has, and what may be missing. [`Embedded::recover`](crate::Embedded::recover) returns one.
 pub struct Recovery(Plan);
 
 enum Plan {
@@ -94,12 +82,12 @@ struct Examined {
 }
 
 impl Recovery {
-    /// Prepares the recovery of a cluster from the folder of a stopped node. For an embedded replica, use
-    /// [`Embedded::recover`](crate::Embedded::recover), which also lists the errors.
+    /// Prepares the recovery of a cluster from the folder of a stopped node.
+    /// [`Embedded::recover`](crate::Embedded::recover) lists the errors.
     ///
     /// The call reads the node's whole log, and asks the other members. It refuses if the cluster can do better without a
     /// recovery.
-    pub async fn examine(dir: NodeDir) -> Result<Self, RecoverError> {
+    pub(crate) async fn examine(dir: NodeDir) -> Result<Self, RecoverError> {
         Self::examine_with(dir, BTreeMap::new()).await
     }
 
@@ -264,7 +252,11 @@ impl Takeover {
 
 /// Writes a backup of everything that a stopped node has into `file`, which is at `path`. Returns the revision of the
 /// backup.
-pub async fn save(dir: NodeDir, path: &Path, file: File) -> Result<u64, RecoverError> {
+#[cfg_attr(
+    not(feature = "programs"),
+    expect(dead_code, reason = "only kvd calls it")
+)]
+pub(crate) async fn save(dir: NodeDir, path: &Path, file: File) -> Result<u64, RecoverError> {
     let survivor = Examined::read(dir).await?;
     let (job, path) = (survivor.log.snapshot().await, path.to_owned());
     blocking(move || survivor.save(job, &path, file)).await

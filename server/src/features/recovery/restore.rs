@@ -2,7 +2,7 @@
 //!
 //! The new cluster has its own id, CA and operator context, so nodes and clients of the old cluster cannot connect and
 //! do not mistake it for the old one. `holdfast_core::restore` says how the state changes. With `--keep-identity` it is a
-//! [recovery](crate::recover) instead.
+//! [recovery](super::recover) instead.
 
 mod identity;
 pub(crate) mod keyring;
@@ -15,11 +15,8 @@ use holdfast_proto::NodeName;
 use holdfast_raft::PeerNode;
 use holdfast_seal::{NodeKey, OsRandom, Protector};
 
-pub(crate) use self::identity::KeepIdentity;
-pub use self::{
-    keyring::{Holder, KeyringError},
-    shares::HolderError,
-};
+pub use self::keyring::{Holder, KeyringError};
+pub(crate) use self::{identity::KeepIdentity, shares::HolderError};
 use holdfast_kernel::{
     audit::{self, Entry},
     dir::{
@@ -37,8 +34,8 @@ use crate::{
     setup::operator::{self, OperatorError},
 };
 
-/// The options of [`restore`], which creates a cluster from a backup as `kvd restore` does.
-pub struct RestoreOptions {
+/// The options of [`restore_into`], which creates a cluster from a backup as `kvd restore` does.
+pub(crate) struct RestoreOptions {
     /// The path of the backup.
     pub from: PathBuf,
     /// The folder of the new cluster's first node: new, empty, or left by an interrupted `kvd restore`.
@@ -64,7 +61,11 @@ pub struct RestoreOptions {
 }
 
 /// The result of a completed restore.
-pub struct Restored {
+#[cfg_attr(
+    not(feature = "programs"),
+    expect(dead_code, reason = "only kvd prints the numbers")
+)]
+pub(crate) struct Restored {
     /// The folder of the node.
     pub dir: NodeDir,
     /// The id of the cluster that made the backup.
@@ -122,13 +123,7 @@ impl From<holdfast_disk::SnapshotError> for RestoreError {
 }
 
 /// Verifies the backup, then creates the cluster CA, the node's folder and an operator context. Refuses a folder that
-/// already has a node.
-pub fn restore(options: &RestoreOptions, now: SystemTime) -> Result<Restored, RestoreError> {
-    holdfast_kernel::dir::refuse_nested(&options.dir)?;
-    restore_into(options, None, || Ok(options.dir.clone()), now)
-}
-
-/// Like [`restore`]. Calls `folder` for the path of the node's folder when the backup is open.
+/// already has a node. Calls `folder` for the path of the node's folder when the backup is open.
 pub(crate) fn restore_into(
     options: &RestoreOptions,
     keep: Option<KeepIdentity>,

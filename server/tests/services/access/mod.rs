@@ -10,9 +10,8 @@ use std::{sync::Arc, time::SystemTime};
 
 use holdfast_client::{Client, Rule};
 use holdfast_server::{
-    identity::{NodeKey, authority::to_pem},
+    internal::identity::{NodeKey, authority::to_pem, tls::NodeTls},
     node::Node,
-    tls::NodeTls,
 };
 use hyper_util::rt::TokioIo;
 use rustls_pki_types::{CertificateDer, ServerName};

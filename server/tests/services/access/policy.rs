@@ -161,7 +161,7 @@ async fn policy_changes_are_audited_with_their_rule() {
 async fn a_certificate_needs_proof_of_the_key_and_a_valid_name() {
     let nodes = Nodes::one().await;
     let access = nodes.all[0].client().access();
-    let key = holdfast_server::identity::NodeKey::generate().unwrap();
+    let key = holdfast_server::internal::identity::NodeKey::generate().unwrap();
     let request = key.certificate_request().unwrap();
     let mut tampered = request.clone();
     *tampered.last_mut().unwrap() ^= 1;
@@ -176,7 +176,8 @@ async fn a_certificate_needs_proof_of_the_key_and_a_valid_name() {
         .await
         .unwrap();
     let identity =
-        holdfast_server::identity::Identity::from_certificate(&issued.certificate).unwrap();
+        holdfast_server::internal::identity::Identity::from_certificate(&issued.certificate)
+            .unwrap();
     assert_eq!(identity.to_string(), "client/bob");
     let too_long = access.issue("eve", request, Some(4_000 * day)).await;
     assert!(too_long.is_err());

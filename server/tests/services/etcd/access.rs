@@ -8,11 +8,12 @@ use holdfast_proto::{
     v1::{self, RemoveRequest},
 };
 use holdfast_server::{
-    configuration::ConfigurationError,
-    identity::NodeKey,
-    init::{InitOptions, init},
+    internal::{
+        dir::configuration::ConfigurationError,
+        identity::{NodeKey, tls::NodeTls},
+        init::{InitOptions, init},
+    },
     node::Node,
-    tls::NodeTls,
 };
 use hyper_util::rt::TokioIo;
 use rustls_pki_types::ServerName;

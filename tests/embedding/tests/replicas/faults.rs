@@ -4,7 +4,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use holdfast_server::{Embedded, embedded::EmbeddedError, node::Node};
+use holdfast_server::{Embedded, EmbeddedError, node::Node};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tokio::{
     net::{TcpListener, TcpStream},

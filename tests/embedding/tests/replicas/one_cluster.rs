@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use holdfast_server::{
-    Embedded,
+    Embedded, EmbeddedError,
     client::{Client, ClientOptions, Context, WriteError},
-    embedded::EmbeddedError,
 };
 
 use crate::site::{

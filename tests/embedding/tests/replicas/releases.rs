@@ -10,8 +10,10 @@ use std::{
 
 use holdfast_server::{
     client::{Config, ConfigBuilder, Secret},
-    dir::NodeDir,
-    identity::{CertificateAuthority, NodeKey, authority::to_pem},
+    internal::{
+        dir::NodeDir,
+        identity::{CertificateAuthority, NodeKey, authority::to_pem},
+    },
     node::Node,
 };
 use serde::Deserialize;

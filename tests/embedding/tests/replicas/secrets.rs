@@ -7,8 +7,8 @@ use holdfast_server::{
         NewRecovery, ReadError, Recipe,
         certificates::{CertificatePurpose, IssueCertificate, KeyAlgorithm},
     },
+    internal::Holder,
     node::Node,
-    restore::Holder,
 };
 
 use crate::site::{OTHER_SECRET, RECOVERY_SECRET, SECRET, Site, refusal, start};

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use holdfast_server::identity::{CertificateAuthority, NodeKey, authority::to_pem};
+use holdfast_server::internal::identity::{CertificateAuthority, NodeKey, authority::to_pem};
 use holdfast_tests::{
     harness::{Agent, Cluster, binaries, http, ports, program::run, wait},
     operator::Operator,

@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use holdfast_server::configuration::NodeConfiguration;
+use holdfast_server::internal::dir::configuration::NodeConfiguration;
 
 use super::page::{self, Page, blocks, code_spans, root};
 

@@ -2,7 +2,7 @@
 
 use std::{fs, path::PathBuf, time::SystemTime};
 
-use holdfast_server::{
+use holdfast_server::internal::{
     dir::NodeDir,
     identity::{CertificateAuthority, NodeKey, authority::to_pem},
     operator,

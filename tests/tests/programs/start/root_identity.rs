@@ -6,7 +6,7 @@ use std::{
 };
 
 use holdfast_client::{Client, ClientOptions, Context, NodeId};
-use holdfast_server::identity::{CertificateAuthority, NodeKey, authority::to_pem};
+use holdfast_server::internal::identity::{CertificateAuthority, NodeKey, authority::to_pem};
 use holdfast_tests::harness::{binaries, wait};
 
 use super::machine::{KIT, Machine, TIMEOUT, USER};

@@ -29,7 +29,6 @@ impl Default for BackupSettings {
 
 impl BackupSettings {
     /// The interval; `None` if disabled.
-    #[doc(hidden)]
     pub fn every(&self) -> Option<Duration> {
         (self.every_seconds > 0).then(|| Duration::from_secs(self.every_seconds))
     }

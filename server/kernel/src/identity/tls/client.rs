@@ -19,25 +19,17 @@ use crate::identity::{
 
 /// A client's certificate that a known CA has signed.
 #[derive(Clone)]
-#[doc(hidden)]
 pub struct ClientCertificate {
     /// The holder, also if the certificate has expired.
-    #[doc(hidden)]
     pub holder: Peer,
     /// `client/NAME`.
-    #[doc(hidden)]
     pub identity: String,
-    #[doc(hidden)]
     pub shown: ShownCertificate,
-    #[doc(hidden)]
     pub expires: Timestamp,
-    #[doc(hidden)]
     pub is_temporary: bool,
     /// The member on whose machine the holder is root, if that is its identity.
-    #[doc(hidden)]
     pub root_of: Option<NodeId>,
     /// By the clock of the node that signed it.
-    #[doc(hidden)]
     pub issued: Timestamp,
     /// When the connection was opened.
     pub(crate) had_expired: bool,

@@ -52,7 +52,6 @@ impl PeerDialer {
     }
 
     /// For a node of the generation with this revision.
-    #[doc(hidden)]
     pub fn of_generation(self, generation: u64) -> Self {
         Self { generation, ..self }
     }
@@ -146,7 +145,6 @@ impl PeerConnector {
 }
 
 /// A channel over TLS that connects on first use and reconnects after errors.
-#[doc(hidden)]
 pub fn connect(
     address: &str,
     config: Arc<ClientConfig>,
@@ -223,7 +221,6 @@ fn lazy_channel<F: Future<Output = io::Result<Connection>> + Send + 'static>(
 }
 
 /// Makes one handshake to verify the server.
-#[doc(hidden)]
 pub async fn probe(address: &str, config: Arc<ClientConfig>) -> io::Result<()> {
     let connector = TlsConnector::from(config);
     let opened = net::timeout_after_look_up(address, PROBE_TIMEOUT, open(&connector, address));

@@ -110,7 +110,6 @@ pub fn incoming(
 }
 
 /// Like [`incoming`], with another configuration of the same node. A greeter answers the connections that ask for it.
-#[doc(hidden)]
 pub fn incoming_with(
     listener: TcpListener,
     tls: &NodeTls,

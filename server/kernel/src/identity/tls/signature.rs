@@ -10,7 +10,6 @@ use rustls_pki_types::CertificateDer;
 use super::provider;
 
 /// Verifies the signature of a handshake.
-#[doc(hidden)]
 pub fn verify(
     message: &[u8],
     certificate: &CertificateDer<'_>,
@@ -21,7 +20,6 @@ pub fn verify(
 }
 
 /// Like [`verify`], for TLS 1.2, which only the etcd port and alerts use.
-#[doc(hidden)]
 pub fn verify_tls12(
     message: &[u8],
     certificate: &CertificateDer<'_>,
@@ -37,7 +35,6 @@ pub(super) fn reject_tls12() -> Result<HandshakeSignatureValid, Error> {
 }
 
 /// The supported signature schemes.
-#[doc(hidden)]
 pub fn schemes() -> Vec<SignatureScheme> {
     provider()
         .signature_verification_algorithms

@@ -45,7 +45,6 @@ pub enum TrustSource {
 
 /// The status of a caller's certificate with regard to rotations of the CA.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum CertificateStatus {
     Valid,
     /// During a rotation: signed by the CA that will be retired.
@@ -96,7 +95,6 @@ impl Trust {
     }
 
     /// Adopts the CAs and members of the replicated state.
-    #[doc(hidden)]
     pub fn follow(&self, state: &State) {
         let root = |certificate: &Bytes| {
             let certificate = CertificateDer::from(certificate.to_vec());
@@ -202,7 +200,6 @@ impl Trust {
     }
 
     /// The certificate of the CA in the node's folder.
-    #[doc(hidden)]
     pub fn own(&self) -> Arc<CertificateDer<'static>> {
         self.own.load_full()
     }
@@ -237,7 +234,6 @@ impl Trust {
     }
 
     /// The current status of a caller's certificate, which may have changed since it connected.
-    #[doc(hidden)]
     pub fn certificate_status(&self, peer: &Peer) -> CertificateStatus {
         let view = self.view.load();
         let pin = match peer.2.by {

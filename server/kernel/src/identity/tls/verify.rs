@@ -117,14 +117,12 @@ impl Verifier<PinnedAuthority> {
     }
 
     /// Whether a handshake has failed because the server is no node of the cluster.
-    #[doc(hidden)]
     pub fn has_met_other_cluster(&self) -> bool {
         self.0.has_met_other_cluster.load(Ordering::Relaxed)
     }
 }
 
 /// Accepts any node of a cluster whose id proves that its founder knew a secret, and remembers the cluster.
-#[doc(hidden)]
 pub struct DerivedCluster {
     secret: [u8; 32],
     found: Mutex<Option<(String, CaPin)>>,
@@ -142,7 +140,6 @@ impl DerivedCluster {
 }
 
 /// The id of the cluster whose CA has this public key, if its founder knew the secret.
-#[doc(hidden)]
 pub fn derived_cluster_id(secret: &[u8; 32], public_key: &[u8]) -> String {
     let hash = blake3::keyed_hash(secret, public_key);
     hex::encode(&hash.as_bytes()[..16])
@@ -156,13 +153,11 @@ impl fmt::Debug for DerivedCluster {
 
 impl Verifier<DerivedCluster> {
     /// The id of the cluster and the pin of its CA, once a server has proven itself.
-    #[doc(hidden)]
     pub fn cluster(&self) -> Option<(String, CaPin)> {
         self.0.found.lock().clone()
     }
 
     /// Whether the server was a node of any cluster.
-    #[doc(hidden)]
     pub fn has_met_node(&self) -> bool {
         self.0.has_met_node.load(Ordering::Relaxed)
     }

@@ -12,8 +12,10 @@ use holdfast_kernel::dir::{
 
 use super::{Examined, RecoverError, Recovered};
 use crate::{
-    backup::Trust,
-    restore::{Holder, RestoreOptions, restore_into},
+    features::{
+        backup::Trust,
+        recovery::restore::{Holder, RestoreOptions, restore_into},
+    },
     setup::client_caches,
 };
 

@@ -5,7 +5,7 @@ use holdfast_kernel::{
     identity::KeyError,
 };
 
-use crate::features::backup::BackupError;
+use crate::features::{backup::BackupError, recovery::restore::RestoreError};
 
 /// Why a cluster was not recovered. Nothing was changed, unless the disk failed while the data was replaced; repeat the
 /// recovery then.
@@ -72,7 +72,7 @@ pub enum RecoverError {
     List(Box<dyn std::error::Error + Send + Sync>),
     /// A copy could not become a cluster of its own.
     #[error("this copy of a folder could not get a new id and CA; nothing was changed")]
-    Copy(#[source] Box<crate::restore::RestoreError>),
+    Copy(#[source] Box<RestoreError>),
     /// The new data could not be written.
     #[error(transparent)]
     Snapshot(#[from] holdfast_disk::SnapshotError),

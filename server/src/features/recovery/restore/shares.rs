@@ -89,7 +89,7 @@ impl Holder {
     /// Reads the key from recovery shares that the operator types, without showing them. Asks until enough shares are good,
     /// or a line is empty.
     #[cfg(feature = "programs")]
-    pub fn of_typed_shares() -> Result<Self, HolderError> {
+    pub(crate) fn of_typed_shares() -> Result<Self, HolderError> {
         let mut number = 0;
         let ask = |missing: Option<u8>| {
             number = missing.map_or(1, |_| number + 1);
@@ -104,13 +104,11 @@ impl Holder {
         Ok(Self::Recovery(key?))
     }
 
-    /// Reads the key from the folder of a former member. The folder is locked meanwhile, so that node cannot run.
-    pub fn of_folder(path: &Path) -> Result<Self, HolderError> {
-        let dir = NodeDir::open_without_data(path)?;
-        let unlock = node_key::unlock(&dir, None)?;
-        Self::of_node(&dir, &unlock)
-    }
-
+    /// Reads the key from the folder of a former member.
+    #[cfg_attr(
+        not(feature = "programs"),
+        expect(dead_code, reason = "only kvd calls it")
+    )]
     pub(crate) fn of_node(dir: &NodeDir, unlock: &KeyUnlock) -> Result<Self, HolderError> {
         let key = node_key::open(dir, unlock)?.ok_or_else(|| HolderError::NoKey {
             path: dir.path().to_owned(),
