@@ -42,7 +42,7 @@ pub struct Node {
     /// Whether its service has yet to load the files, to pass a check with them, or to have a save published.
     #[serde(skip)]
     pub(crate) is_loading: bool,
-    /// `None` for an agent of an earlier release.
+    /// `None` if its report does not say.
     #[serde(skip)]
     pub(crate) loaded: Option<Loaded>,
     /// Whether no files are proven there, and only a restart can change that.

@@ -298,13 +298,6 @@ async fn confirm(
             )));
         }
     }
-    let is_earlier = |it: &&Node| it.is_active() && it.loaded.is_none() && definition.has_service();
-    for node in nodes.iter().filter(is_earlier) {
-        tell(Progress::Warning(format!(
-            "{} has an agent of an earlier release, which only reloads the service; it may need a restart by hand",
-            node.node
-        )));
-    }
     Ok(delivery::evidence(&nodes))
 }
 

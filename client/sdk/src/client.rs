@@ -280,7 +280,7 @@ impl Client {
         }
     }
 
-    /// Like [`Self::without_records`], but its ranges also leave them out within their folders. Older nodes do not.
+    /// Like [`Self::without_records`], but its ranges also leave them out within their folders.
     #[doc(hidden)]
     #[must_use]
     pub fn without_any_records(&self) -> Self {

@@ -20,7 +20,7 @@ use std::collections::BTreeSet;
 
 use futures::future::BoxFuture;
 pub use holdfast_model::transit::{KeyVersions, TransitName};
-use holdfast_model::{cluster_version, key_life::LastLoss, transit};
+use holdfast_model::{key_life::LastLoss, transit};
 use holdfast_proto::v1;
 use holdfast_seal::{OsRandom, SymmetricKey};
 
@@ -93,12 +93,11 @@ impl TransitClient {
         create_unless(exists, self.create(name, "")).await
     }
 
-    /// Creates a key that encrypts only [with a context](TransitKey::with_context). Earlier releases refuse to use it.
+    /// Creates a key that encrypts only [with a context](TransitKey::with_context).
     ///
     /// # Errors
     ///
-    /// Returns the errors of [`create`](Self::create), and [`TransitError::NotPossible`] if a node runs a release without
-    /// derived keys.
+    /// Returns the errors of [`create`](Self::create).
     pub async fn create_derived(&self, name: &TransitName, note: &str) -> Result<(), TransitError> {
         self.create_as(name, true, note).await
     }
@@ -113,16 +112,6 @@ impl TransitClient {
             let key = self.read(name, Consistency::Linearizable).await?;
             if key.exists() {
                 return Err(TransitError::Exists(name.clone()));
-            }
-            let needed = if is_derived {
-                cluster_version::DERIVED_KEYS
-            } else {
-                cluster_version::TRANSIT
-            };
-            if self.0.cluster().info().await?.version < needed {
-                return Err(TransitError::NotPossible(
-                    "older nodes could lose a key; update every node first".to_owned(),
-                ));
             }
             let version = key.first_version_after(self.last_loss(name).await?);
             let active = name.active_key();

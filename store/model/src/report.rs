@@ -50,7 +50,7 @@ pub enum ItemKind<'a> {
     Note,
     /// The node has attached another definition of this app than the stored one.
     OtherDefinition(&'a AppName),
-    /// Its result says what an app's service knows of the installed files. Agents of earlier releases lack it.
+    /// Its result says what an app's service knows of the installed files.
     Loaded,
     /// No files are proven on the node, and only a restart can change that.
     Unproven,
@@ -66,7 +66,7 @@ pub enum ItemKind<'a> {
     FailedTwoSteps,
     /// Its result tells the passive nodes of Windows the revision of the proven files, or 0.
     Proven,
-    /// A start has proven those files. Agents of earlier releases also accept a reload.
+    /// A start has proven those files.
     Proof,
 }
 

@@ -79,10 +79,10 @@ pub struct ServiceState {
     /// What is wrong while it is [`Phase::Failing`].
     pub problem: Option<String>,
     /// For each set that it needs: the revision of the proven files. No node starts it with an older one.
-    /// Programs of earlier releases drop it; a node then needs the newest revision.
+    /// Without an entry, a node needs the newest revision.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub worked: BTreeMap<String, u64>,
-    /// The sets in `worked` whose files a start has proven. Earlier releases also accept a reload, and drop this field.
+    /// The sets in `worked` whose files a start has proven. In older records, a reload may have proven the others.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub proven_by_start: BTreeSet<String>,
     /// For each set in `worked` that has templates: their digest.
@@ -91,7 +91,7 @@ pub struct ServiceState {
     /// For each set: the files with which it was last healthy, unless those are the proven ones.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub running: BTreeMap<String, Running>,
-    /// The ports on which it has last served its addresses. Earlier releases drop them.
+    /// The ports on which it has last served its addresses.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub ports: BTreeSet<Port>,
     /// How long its last start took, in milliseconds.
@@ -102,12 +102,12 @@ pub struct ServiceState {
     pub rejected: BTreeMap<String, u64>,
     /// Whether agents leave the service as it is.
     pub is_paused: bool,
-    /// Whether an operator has stopped it. It is then also paused, which agents of earlier releases obey.
+    /// Whether an operator has stopped it. It is then also paused.
     #[serde(default)]
     pub is_stopped: bool,
     /// Set while the holder's guard may be disarmed. The service is then also paused.
     pub maintenance: Option<Maintenance>,
-    /// The serial of the last maintenance that was ended. Earlier releases drop both fields, and so cannot end one.
+    /// The serial of the last maintenance that was ended.
     pub ended_maintenance: Option<u64>,
     /// Lasts until the service is healthy on the target.
     pub moving: Option<Move>,
@@ -191,7 +191,7 @@ pub struct Readiness {
     pub hook_failure: Option<String>,
     /// A set whose files the running service refuses, and for which there are no others. It might not start again.
     pub refused_set: Option<String>,
-    /// Whether it obeys [`ServiceState::is_stopped`].
+    /// Whether it obeys [`ServiceState::is_stopped`]. Every agent does, but `kvctl` 0.2.4 stops no service without this flag.
     #[serde(default)]
     pub can_stop: bool,
     /// Whether it and its guard support a [`Maintenance`].

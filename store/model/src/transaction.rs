@@ -191,7 +191,6 @@ impl Operation {
     }
 
     /// Writes a secret, which the node encrypts. An untyped secret gets the type of the one that it replaces, if it fits.
-    /// Nodes of earlier releases refuse the transaction.
     ///
     /// ```
     /// use holdfast_client::{Key, kv::{Operation, Transaction}};

@@ -151,8 +151,7 @@ impl AccessClient {
         self.write_role(name.into(), rules, false).await
     }
 
-    /// Creates a role. From cluster version 4, the call is refused if the role exists. Earlier
-    /// clusters replace the role's rules.
+    /// Creates a role. The call is refused if the role exists.
     pub async fn create_role(
         &self,
         name: impl Into<String>,

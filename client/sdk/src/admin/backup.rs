@@ -131,7 +131,7 @@ impl BackupClient {
         Ok(self.create_and_copy(member, false).await?.0)
     }
 
-    /// With `copy`, the member also runs its copy commands. Returns their names, which a node of an earlier release leaves empty.
+    /// With `copy`, the member also runs its copy commands. Returns their names.
     #[doc(hidden)]
     pub async fn create_and_copy(
         &self,

@@ -119,8 +119,7 @@ impl ClusterClient {
     }
 
     /// Returns the cluster's name for people, its version, and notices that its
-    /// [status](Self::status) lacks. The result is empty for a client without a role, and from
-    /// older nodes.
+    /// [status](Self::status) lacks. The result is empty for a client without a role.
     pub async fn info(&self) -> Result<ClusterInfo, ReadError> {
         let request = v1::StatusRequest { local: true };
         let rpc = async |attempt: Attempt, request| attempt.cluster().status(request).await;

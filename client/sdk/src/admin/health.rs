@@ -23,7 +23,7 @@ use crate::{ClusterClient, ReadError, Role, Status, error::Failure, transport::a
 pub struct ClusterHealth {
     /// The status of the cluster, with its members and limits.
     pub status: Status,
-    /// The cluster's name for people. Empty from older nodes.
+    /// The cluster's name for people.
     pub name: String,
     /// The findings, most severe first. Findings about identities and prefixes that the caller may
     /// not list are left out.
@@ -35,7 +35,7 @@ pub struct ClusterHealth {
     pub lags: Vec<(NodeId, Duration)>,
     /// When the cluster was last recovered.
     pub recovered_at: Option<Timestamp>,
-    /// The conditions of the apps and services that the caller may list, by name. Older nodes send none.
+    /// The conditions of the apps and services that the caller may list, by name.
     #[doc(hidden)]
     pub assessments: Vec<Assessment>,
 }
@@ -44,8 +44,8 @@ pub struct ClusterHealth {
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 #[non_exhaustive]
 pub struct Finding {
-    /// The kind of the finding: one of [`Finding::IDS`], or another one from a newer node. Older
-    /// nodes know only `problem`.
+    /// The kind of the finding: one of [`Finding::IDS`], or another one from a newer node. A
+    /// finding that was made from [`Status::problems`] has the id `problem`.
     pub id: String,
     /// How urgent the finding is.
     pub severity: Severity,
@@ -75,9 +75,9 @@ pub struct Traffic {
 impl ClusterClient {
     /// Returns the status of the cluster with everything that needs attention. Needs no majority.
     ///
-    /// The client asks the other nodes if the first one has failed, was removed, is a standby
-    /// without a leader, or is older than others. If only an older node responds, the findings are
-    /// just its [`Status::problems`]. The same holds for an agent that allows only the status.
+    /// The client asks the other nodes if the first one has failed, was removed, or is a standby
+    /// without a leader. Through an agent that allows only the status, the findings are just the
+    /// [`Status::problems`].
     ///
     /// # Errors
     ///

@@ -13,7 +13,7 @@ pub struct ClusterInfo {
     /// Descriptions of what will become a problem without action, such as certificates that expire
     /// soon.
     pub notices: Vec<String>,
-    /// The cluster version, which rises when all members support it. 0: some run a release before 0.2.
+    /// The cluster version, which rises when all members support it.
     pub version: u32,
 }
 

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use holdfast_model::cluster_version::CERTIFICATE_OPTIONS;
 use holdfast_proto::v1;
 
 use super::{
@@ -73,14 +72,13 @@ impl CertificatesClient {
     ///
     /// # Errors
     ///
-    /// Returns the errors of [`issue`](Self::issue), and [`WriteError::Invalid`] if a node runs a release without profiles.
+    /// Returns the errors of [`issue`](Self::issue).
     pub async fn issue_with(
         &self,
         name: &CertificateName,
         certificate: IssueCertificate,
         profile: CertificateProfile,
     ) -> Result<CertificateWritten, WriteError> {
-        self.check_support(&profile).await?;
         let call = self.key_generation_call(name).await?;
         let write = self.client.begin_write();
         let request = certificate.into_wire(name, profile, write.id().into());
@@ -92,8 +90,7 @@ impl CertificatesClient {
     ///
     /// # Errors
     ///
-    /// Returns the errors of [`issue_with`](Self::issue_with), and [`WriteError::Refused`] if the certificate exists. Nodes of
-    /// earlier releases replace it instead.
+    /// Returns the errors of [`issue_with`](Self::issue_with), and [`WriteError::Refused`] if the certificate exists.
     ///
     /// # Examples
     ///
@@ -114,7 +111,6 @@ impl CertificatesClient {
         certificate: IssueCertificate,
         profile: CertificateProfile,
     ) -> Result<CertificateWritten, WriteError> {
-        self.check_support(&profile).await?;
         let call = self.key_generation_call(name).await?;
         let write = self.client.begin_write();
         let request = v1::CertificateIssueRequest {
@@ -195,41 +191,18 @@ impl CertificatesClient {
     ///
     /// # Errors
     ///
-    /// Returns the errors of [`request`](Self::request), and [`WriteError::Invalid`] if a node runs a release without profiles.
+    /// Returns the errors of [`request`](Self::request).
     pub async fn request_with(
         &self,
         name: &CertificateName,
         certificate: IssueCertificate,
         profile: CertificateProfile,
     ) -> Result<CertificateWritten, WriteError> {
-        self.check_support(&profile).await?;
         let call = self.key_generation_call(name).await?;
         let write = self.client.begin_write();
         let request = certificate.into_wire(name, profile, write.id().into());
         let rpc = async |attempt: Attempt, request| attempt.certificates().request(request).await;
         self.write(call, request, rpc).await
-    }
-
-    /// An older node would ignore a profile.
-    async fn check_support(&self, profile: &CertificateProfile) -> Result<(), WriteError> {
-        if *profile == CertificateProfile::default() {
-            return Ok(());
-        }
-        let cluster = self
-            .client
-            .cluster()
-            .info()
-            .await
-            .map_err(WriteError::before_writing)?;
-        if cluster.version >= CERTIFICATE_OPTIONS {
-            Ok(())
-        } else {
-            Err(WriteError::Invalid {
-                message: format!(
-                    "a subject or a usage needs cluster version {CERTIFICATE_OPTIONS}; update every node first"
-                ),
-            })
-        }
     }
 
     /// Renews a certificate before it is due, or creates the next signing request.

@@ -132,7 +132,7 @@ async fn load(source: &LiveSource, start: StartPolicy, settings: &OnceLock<Follo
             settings.get_or_init(|| followed);
             true
         }
-        // Earlier releases needed no right to the settings.
+        // A role may allow the certificate without its settings.
         Err(KeptMirrorError::Read(ReadError::Denied { message })) => {
             tracing::warn!(
                 certificate = %source.name,

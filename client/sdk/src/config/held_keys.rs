@@ -321,7 +321,6 @@ impl HeldKeys {
 
     async fn fate(&self, id: &KeyId, key: &HeldKey, is_marked: bool) -> Result<KeyFate, ReadError> {
         let is_left_behind = self.absent.contains(id) && !is_marked;
-        // Nodes of earlier releases answer this too.
         if is_left_behind {
             let source = &key.0.entry;
             let history = self
@@ -343,12 +342,8 @@ impl HeldKeys {
             Ok(KeyFate::Wanted) if !key.lacks_secret() => {
                 self.offer(id, key, Some(key.secret())).await
             }
-            // An encryptor has no more to tell. Nodes of earlier releases deny its offer.
-            Ok(KeyFate::Present) | Err(ReadError::Denied { .. })
-                if key.lacks_secret() && is_left_behind =>
-            {
-                Ok(KeyFate::Retired)
-            }
+            // An encryptor has no more to tell.
+            Ok(KeyFate::Present) if key.lacks_secret() && is_left_behind => Ok(KeyFate::Retired),
             fate => fate,
         }
     }

@@ -108,7 +108,7 @@ impl KeyMarks {
         Ok(())
     }
 
-    /// Asks the cluster what has become of a version. Nodes of earlier releases ignore marks, and never end one.
+    /// Asks the cluster what has become of a version.
     pub(crate) async fn offer(
         &self,
         id: &KeyId,

@@ -77,14 +77,6 @@ pub enum RolloutError {
         /// The prefix without an active rollout.
         prefix: String,
     },
-    /// A member could become the leader and would not continue the rollout.
-    #[error(
-        "{member} runs an older version, which does not support rollouts; nothing was changed, upgrade it first"
-    )]
-    OldMember {
-        /// The name of the member.
-        member: String,
-    },
     /// All keys already have the values of the rollout.
     #[error("all keys under {prefix} already have these values; nothing was changed")]
     Unchanged {
@@ -135,7 +127,6 @@ impl RolloutsClient {
     }
 
     /// Starts a rollout of values together with secrets. Each instance gets the secrets in the same revision as the values.
-    /// Secrets need cluster version 3.
     pub async fn start_with_secrets(
         &self,
         mut new: NewRollout,
@@ -148,7 +139,6 @@ impl RolloutsClient {
         );
         let mut rollout = Rollout::new(new.prefix, new.steps, new.wait, new.note);
         rollout.ignores_schemas = Some(self.client.ignores_schemas);
-        self.check_members().await?;
         let mut records = self
             .records(&rollout.prefix)
             .await?
@@ -204,25 +194,6 @@ impl RolloutsClient {
         let change = stage(change, &secrets).map_err(RolloutError::Invalid)?;
         self.apply(change, &rollout.note).await?;
         Ok(rollout)
-    }
-
-    /// Fails if a member that answers does not support rollouts.
-    async fn check_members(&self) -> Result<(), RolloutError> {
-        let request = v1::StatusRequest { local: false };
-        let rpc = async |attempt: Attempt, request| attempt.cluster().status(request).await;
-        let response = self
-            .client
-            .send_read(&request, rpc)
-            .await
-            .map_err(ReadError::from)?;
-        let mut members = response.message.members.into_iter();
-        let old = members.find(|status| status.reachable && status.commands_version == 0);
-        match old.and_then(|status| status.member) {
-            Some(member) => Err(RolloutError::OldMember {
-                member: member.name,
-            }),
-            None => Ok(()),
-        }
     }
 
     /// Returns the latest rollout of each prefix that begins with `prefix`.

@@ -6,8 +6,8 @@ use prost::Message as _;
 
 use super::Change;
 use crate::{
-    Client, Condition, Key, KeyRange, Operation, Reason, Relation, Secret, Target, Transacted,
-    Transaction, WriteError, kv::rollback::BATCHES_TIMEOUT, limits, transport::attempt::Attempt,
+    Client, Condition, Key, KeyRange, Operation, Relation, Secret, Target, Transacted, Transaction,
+    WriteError, kv::rollback::BATCHES_TIMEOUT, limits, transport::attempt::Attempt,
 };
 
 /// The changes of one revision.
@@ -59,7 +59,7 @@ impl<'a> Batch<'a> {
 
     /// Fails as the batches would, without writing them. Each request starts from the current state.
     pub(super) async fn check(mut batches: &[Self], client: &Client) -> Result<(), WriteError> {
-        // Old nodes have no previews, and an agent allows them only to operators.
+        // An agent allows previews only to operators.
         if client.preview(Transaction::new()).await.is_err() {
             return Ok(());
         }
@@ -96,37 +96,15 @@ impl<'a> Batch<'a> {
         client: &Client,
         note: &str,
     ) -> Result<Transacted, WriteError> {
-        if !self.secrets.is_empty() {
-            let secrets = self.secrets.iter().copied().cloned().collect();
-            match client
-                .secrets()
-                .transact(self.without_secrets(), secrets, note.to_owned())
-                .await
-            {
-                Err(WriteError::Refused {
-                    reason: Reason::Other(code),
-                    ..
-                }) if code == "unimplemented" => self.write_secrets_singly(client, note).await?,
-                result => return result,
-            }
+        let plain = self.without_secrets();
+        if self.secrets.is_empty() {
+            return client.transact(plain, note).await;
         }
-        client.transact(self.without_secrets(), note).await
-    }
-
-    /// For the nodes of the first releases, which know neither secrets in transactions nor their types.
-    async fn write_secrets_singly(&self, client: &Client, note: &str) -> Result<(), WriteError> {
-        for (key, secret) in &self.secrets {
-            let options = crate::SecretPutOptions {
-                note: note.to_owned(),
-                ..Default::default()
-            };
-            let untyped = secret.clone().with_type(Default::default());
-            client
-                .secrets()
-                .put_with(key.clone(), untyped, options)
-                .await?;
-        }
-        Ok(())
+        let secrets = self.secrets.iter().copied().cloned().collect();
+        client
+            .secrets()
+            .transact(plain, secrets, note.to_owned())
+            .await
     }
 
     fn without_secrets(&self) -> Transaction {

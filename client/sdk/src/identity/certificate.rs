@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdfast_model::cluster_version::MACHINES;
 use holdfast_proto::{Timestamp, v1};
 
 use crate::{
@@ -42,11 +41,6 @@ impl AccessClient {
         validity: Option<Duration>,
         renewal: Renewal,
     ) -> Result<IssuedCertificate, WriteError> {
-        // An older node would ignore the choice.
-        if renewal != Renewal::ByValidity {
-            self.require_version(MACHINES, "a choice about renewals")
-                .await?;
-        }
         let write = self.client.begin_write();
         let mut request = v1::IdentityIssueRequest {
             request: Some(write.id().into()),
@@ -67,17 +61,6 @@ impl AccessClient {
             authority: response.authority,
             expires_at: Timestamp::from_millis(response.expires_at_ms),
         })
-    }
-
-    pub(super) async fn require_version(&self, version: u32, what: &str) -> Result<(), WriteError> {
-        let cluster = self.client.cluster().info().await;
-        if cluster.map_err(WriteError::before_writing)?.version < version {
-            Err(WriteError::Invalid {
-                message: format!("{what} needs cluster version {version}; update every node first"),
-            })
-        } else {
-            Ok(())
-        }
     }
 
     /// Revokes the certificate of this client, which must be from a sign-in. Other sessions of the person continue.

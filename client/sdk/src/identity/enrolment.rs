@@ -291,12 +291,7 @@ impl Enrolment {
             expires_at: Timestamp::from_millis(response.expires_at_ms),
         };
         Ok(Enrolled {
-            // Older nodes do not send it.
-            identity: if response.identity.is_empty() {
-                format!("client/{}", self.name)
-            } else {
-                response.identity
-            },
+            identity: response.identity,
             roles: response.roles,
             expires_at: issued.expires_at,
             context: issued.context(key, &self.token.cluster, response.endpoints),

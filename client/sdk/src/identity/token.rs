@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use holdfast_model::cluster_version::ADMISSIONS;
 use holdfast_proto::{Timestamp, v1};
 
 use crate::{
@@ -115,11 +114,6 @@ impl AccessClient {
         &self,
         options: TokenOptions,
     ) -> Result<(Secret<String>, TokenInfo), WriteError> {
-        // An older node would create an ordinary token.
-        if options.sign_in || options.replace {
-            self.require_version(ADMISSIONS, "this kind of token")
-                .await?;
-        }
         let request = v1::TokenCreateRequest {
             token: Some(v1::EnrolmentToken {
                 roles: options.roles,

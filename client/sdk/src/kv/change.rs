@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use holdfast_model::{
-    cluster_version::APPROVED_ROLLOUTS,
     proposal::{ChangeState, ProposedChange},
     secret,
 };
@@ -99,8 +98,7 @@ impl ChangesClient {
 
     /// Stores a proposal with plain values and secrets, and returns its key; see [`Self::propose`].
     ///
-    /// The secrets stay encrypted, and the rules of their keys decide who may reveal them. Secrets
-    /// need cluster version 3.
+    /// The secrets stay encrypted, and the rules of their keys decide who may reveal them.
     pub async fn propose_with_secrets(
         &self,
         prefix: impl Into<String>,
@@ -228,12 +226,6 @@ impl ChangesClient {
         steps: &[RolloutStep],
         wait: Duration,
     ) -> Result<Revision, ChangeError> {
-        // An older node would ignore the request for a rollout, and write the values for everyone.
-        if self.client.cluster().info().await?.version < APPROVED_ROLLOUTS {
-            return Err(ChangeError::Invalid(format!(
-                "the rollout of a proposal needs cluster version {APPROVED_ROLLOUTS}; update every node first"
-            )));
-        }
         let rollout = v1::ApprovedRollout {
             prefix: prefix.to_owned(),
             steps: steps.iter().map(ToString::to_string).collect(),

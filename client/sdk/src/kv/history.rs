@@ -2,14 +2,13 @@
 
 mod range;
 
-use std::{mem::take, time::Duration};
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use holdfast_proto::{Key, KeyRange, Revision, v1};
 
 use crate::{
-    Client, Entry, RangeOptions, ReadError, WriteError,
-    kv::{entry::InvalidResponse, read},
+    Client, Entry, RangeOptions, ReadError, WriteError, kv::entry::InvalidResponse,
     transport::attempt::Attempt,
 };
 
@@ -261,24 +260,8 @@ impl Client {
         &self,
         request: v1::DiffRequest,
     ) -> Result<(Diff, Option<v1::RollbackRemarks>), ReadError> {
-        let response = self
-            .call(self.read_call(), |attempt| {
-                let request = &request;
-                async move {
-                    let mut request = request.clone();
-                    loop {
-                        let answer = attempt.kv().diff(attempt.request(request.clone())).await;
-                        // Older agents refuse the fields that they do not know, so drop the newest one.
-                        let has_new_field =
-                            take(&mut request.for_rollback) || take(&mut request.without_records);
-                        if !read::is_too_new(&answer, has_new_field) {
-                            return answer;
-                        }
-                    }
-                }
-            })
-            .await?
-            .message;
+        let rpc = async |attempt: Attempt, request| attempt.kv().diff(request).await;
+        let response = self.send_read(&request, rpc).await?.message;
         let diff = Diff {
             differences: response
                 .differences

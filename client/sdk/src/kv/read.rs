@@ -187,15 +187,7 @@ impl Client {
             call.needs = Needs::Node;
         }
         Box::pin(self.call(call, move |attempt| async move {
-            let answer = attempt.kv().range(attempt.request(request.clone())).await;
-            if !is_too_new(&answer, request.without_records || request.without_count) {
-                return answer;
-            }
-            let mut older = request.clone();
-            older.without_records = false;
-            older.without_any_records = false;
-            older.without_count = false;
-            attempt.kv().range(attempt.request(older)).await
+            attempt.kv().range(attempt.request(request.clone())).await
         }))
     }
 
@@ -265,12 +257,6 @@ impl Pages<'_> {
         self.options.revision = Revision::new(page.revision);
         Ok(Some(page))
     }
-}
-
-/// Agents of earlier releases refuse fields that they do not know. Through them, ranges include the records.
-pub(super) fn is_too_new<T>(answer: &Result<T, tonic::Status>, has_newer_field: bool) -> bool {
-    has_newer_field
-        && matches!(answer, Err(status) if status.code() == tonic::Code::InvalidArgument)
 }
 
 fn page(response: CallResponse<v1::RangeResponse>) -> Result<Page, InvalidResponse> {

@@ -70,8 +70,7 @@ pub struct RollbackRemarks {
     pub forgotten_until: Option<Revision>,
 }
 
-/// The progress of a change that may take several revisions. Nodes of earlier releases report no
-/// batches.
+/// The progress of a change that may take several revisions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Batches {
@@ -161,7 +160,7 @@ impl Client {
         to: Revision,
         options: RollbackOptions,
     ) -> Result<RollbackReport, WriteError> {
-        // Most rollbacks need neither. They keep the fast failover of other writes, and older agents understand them.
+        // Most rollbacks need neither. They keep the fast failover of other writes.
         let whole = RollbackOptions {
             skip_lost: false,
             in_batches: false,

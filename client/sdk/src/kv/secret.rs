@@ -15,7 +15,7 @@ use std::{collections::BTreeMap, fmt, time::Duration};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use holdfast_model::{cluster_version::SECRET_TYPES, secret};
+use holdfast_model::secret;
 use holdfast_proto::{Key, LeaseId, Revision, limits, v1};
 use holdfast_seal::SecretType;
 use prost::Message as _;
@@ -190,9 +190,6 @@ impl SecretsClient {
                     ),
                 });
             }
-            if secret.secret_type() != SecretType::Untyped {
-                self.check_version("the type of a secret").await?;
-            }
             let write = self.client.begin_write();
             let request = v1::SecretPutRequest {
                 secret_type: secret.secret_type().to_wire(),
@@ -220,23 +217,7 @@ impl SecretsClient {
         })
     }
 
-    /// An older node would ignore a type, and refuse a secret in a transaction without useful advice.
-    pub(super) async fn check_version(&self, what: &str) -> Result<(), WriteError> {
-        let request = v1::StatusRequest { local: true };
-        let rpc = async |attempt: Attempt, request| attempt.cluster().status(request).await;
-        let status = self.client.send_read(&request, rpc);
-        if status.await?.message.cluster_version >= SECRET_TYPES {
-            return Ok(());
-        }
-        Err(WriteError::Invalid {
-            message: format!(
-                "{what} needs cluster version {SECRET_TYPES}; update every node first"
-            ),
-        })
-    }
-
     /// Like [`Client::transact`], and also writes these secrets if the conditions hold.
-    /// Unlike [`crate::Operation::put_secret`] it works during an upgrade, and then stores the secrets without their types.
     #[doc(hidden)]
     pub async fn transact(
         &self,

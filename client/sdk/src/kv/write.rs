@@ -333,15 +333,10 @@ impl Client {
         transaction: Transaction,
         note: impl Into<String>,
     ) -> Result<Transacted, WriteError> {
-        let transaction = transaction.into_wire();
-        if has_secrets(&transaction) {
-            let what = "a secret in a transaction, proposal or rollout";
-            self.secrets().check_version(what).await?;
-        }
         let write = self.begin_write();
         let request = v1::TransactRequest {
             request: Some(write.id().into()),
-            transaction: Some(transaction),
+            transaction: Some(transaction.into_wire()),
             note: note.into(),
             ignore_schemas: self.ignores_schemas,
         };
@@ -383,15 +378,6 @@ impl Client {
         let response = self.send(call, &request, rpc);
         Ok(response.await?.message.problems)
     }
-}
-
-fn has_secrets(transaction: &v1::Transaction) -> bool {
-    let mut steps = transaction.then.iter().chain(&transaction.otherwise);
-    steps.any(|step| match &step.operation {
-        Some(v1::operation::Operation::Put(put)) => put.secret.is_some(),
-        Some(v1::operation::Operation::Transaction(inner)) => has_secrets(inner),
-        _ => false,
-    })
 }
 
 /// Rejects values that readers could not use.

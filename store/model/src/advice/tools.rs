@@ -1,7 +1,7 @@
 //! Messages for people who have none of our tools, such as the customers of a product with an embedded store.
 //!
 //! A message is written once, for an operator, and has each command in backticks. So this also works for the texts that are
-//! stored and cannot change, and for those of older nodes and clients.
+//! stored and cannot change.
 
 /// The message without the commands of `kvctl`, `kvd` and `kvagent`, and [without calls](without_calls).
 ///

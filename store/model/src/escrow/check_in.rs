@@ -15,7 +15,7 @@ use crate::record::{Violation, require};
 pub struct CheckedIn {
     /// The record to store, if it has changed.
     pub record: Option<MachineRecord>,
-    /// The marker to create, which clients of earlier releases read.
+    /// The marker to create, which says that the secret is in use.
     pub marker: Option<Key>,
     /// The time of an earlier check-in that the cluster has acknowledged and lost.
     pub lost_ms: Option<u64>,

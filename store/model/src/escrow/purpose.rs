@@ -61,7 +61,7 @@ impl Purpose {
         purpose
     }
 
-    /// Scripts and agents of earlier releases do not check in. The newest secret that they have put to use counts.
+    /// Scripts do not check in, and old deposits have only markers. The newest secret that they have put to use counts.
     fn follow_markers(&mut self, keys: &[Listed<'_>], facts: &Facts) {
         let ages = self
             .secrets

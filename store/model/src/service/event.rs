@@ -163,14 +163,6 @@ impl Service {
             Event::Start if self.is_occupied() && !state.is_stopped => String::new(),
             Event::Resume | Event::Start => resume(state).to_owned(),
             Event::Stop(reason) => {
-                require(
-                    self.active_readiness().is_none_or(|agent| agent.can_stop),
-                    || {
-                        format!(
-                            "an older agent runs {name}, and cannot stop it; upgrade the agents first"
-                        )
-                    },
-                )?;
                 (state.is_stopped, state.is_paused, state.moving) = (true, true, None);
                 with_reason("stop requested".to_owned(), reason)
             }

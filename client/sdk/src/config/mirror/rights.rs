@@ -105,13 +105,7 @@ async fn ask(client: &Client, shared: &Shared) -> Option<(Vec<KeyRange>, Vec<Key
         .await
         .ok()?;
     let parse = |ranges: Vec<v1::KeyRange>| ranges.into_iter().map(KeyRange::from).collect();
-    // Earlier releases name no ranges.
-    let allowed = if answer.allowed && answer.ranges.is_empty() {
-        vec![KeyRange::all()]
-    } else {
-        parse(answer.ranges)
-    };
-    Some((allowed, parse(answer.reason_ranges)))
+    Some((parse(answer.ranges), parse(answer.reason_ranges)))
 }
 
 const FIRST_DELAY: Duration = Duration::from_secs(1);

@@ -192,8 +192,7 @@ impl SecretFetcher {
             client.first_node = self.shared.node.load_full();
         }
         let secrets = client.secrets();
-        // Agents of earlier releases refuse fields that they do not know.
-        let by_local_policy = !has_quorum && client.skips_refused_secrets && !client.uses_agent();
+        let by_local_policy = !has_quorum && client.skips_refused_secrets;
         let revealed = secrets
             .reveal_sized(&entry.key, options, size, by_local_policy)
             .await?;

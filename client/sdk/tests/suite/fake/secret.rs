@@ -104,28 +104,28 @@ impl v1::secrets_server::Secrets for Context {
         &self,
         _: Request<v1::ConfirmFoldersRequest>,
     ) -> Result<Response<v1::ConfirmFoldersResponse>, Status> {
-        Err(Status::unimplemented("as on a node of an earlier release"))
+        Err(Status::unimplemented("not in this test"))
     }
 
     async fn folder_history(
         &self,
         _: Request<v1::FolderHistoryRequest>,
     ) -> Result<Response<v1::FolderHistoryResponse>, Status> {
-        Err(Status::unimplemented("as on a node of an earlier release"))
+        Err(Status::unimplemented("not in this test"))
     }
 
     async fn reveal_folder(
         &self,
         _: Request<v1::RevealFolderRequest>,
     ) -> Result<Response<v1::RevealFolderResponse>, Status> {
-        Err(Status::unimplemented("as on a node of an earlier release"))
+        Err(Status::unimplemented("not in this test"))
     }
 
     async fn transact(
         &self,
         _: Request<v1::SecretTransactRequest>,
     ) -> Result<Response<v1::TransactResponse>, Status> {
-        Err(Status::unimplemented("as on a node of an earlier release"))
+        Err(Status::unimplemented("not in this test"))
     }
 
     async fn destroy(

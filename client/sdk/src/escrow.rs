@@ -17,15 +17,12 @@
 //! # Ok(()) }
 //! ```
 
-mod older;
-
 use std::time::Duration;
 
 use holdfast_model::escrow::{ACCEPTED, ACTIVE, NOTE, PROTECTOR, ROTATE};
 pub use holdfast_model::escrow::{Deposit, DepositState, EscrowProblem, ProblemKind};
 use holdfast_proto::{Key, v1};
 
-use self::older::is_unknown;
 use crate::{
     Client, Consistency, Expected, PutOptions, ReadError, Secret, SecretPutOptions, WriteError,
     transport::{attempt::Attempt, node::Needs},
@@ -117,33 +114,19 @@ impl EscrowClient {
         let max_age_ms = max_age.as_millis().try_into().unwrap_or(u64::MAX);
         let request = v1::EscrowReportRequest { max_age_ms };
         let rpc = async |attempt: Attempt, request| attempt.escrow().report(request).await;
-        let response = self.client.send_read(&request, rpc);
-        match response.await.map_err(ReadError::from) {
-            Err(ReadError::Refused { reason, .. }) if is_unknown(&reason) => {
-                self.report_from_listing(max_age).await
-            }
-            response => {
-                let problems = response?.message.problems.into_iter();
-                Ok(problems.map(EscrowProblem::from_wire).collect())
-            }
-        }
+        let response = self.client.send_read(&request, rpc).await?;
+        let problems = response.message.problems.into_iter();
+        Ok(problems.map(EscrowProblem::from_wire).collect())
     }
 
-    /// For `kvagent`. `machine` is the name of this client.
+    /// For `kvagent`.
     #[doc(hidden)]
     pub async fn check_in(
         &self,
-        machine: &str,
         request: &v1::EscrowCheckInRequest,
     ) -> Result<v1::EscrowCheckInResponse, WriteError> {
         let rpc = async |attempt: Attempt, request| attempt.escrow().check_in(request).await;
-        let response = self.client.send_write(request, rpc);
-        match response.await.map_err(WriteError::from) {
-            Err(WriteError::Refused { reason, .. }) if is_unknown(&reason) => {
-                self.check_in_with_markers(machine, request).await
-            }
-            response => Ok(response?.message),
-        }
+        Ok(self.client.send_write(request, rpc).await?.message)
     }
 
     async fn search(&self, text: &str, exact: bool) -> Result<(Vec<Deposit>, u64), ReadError> {
@@ -158,20 +141,10 @@ impl EscrowClient {
             call.needs = Needs::Node;
         }
         let rpc = async |attempt: Attempt, request| attempt.escrow().find(request).await;
-        let response = self.client.send(call, &request, rpc);
-        match response.await.map_err(ReadError::from) {
-            Err(ReadError::Refused { reason, .. }) if is_unknown(&reason) => {
-                self.find_in_listing(&request).await
-            }
-            response => {
-                let found = response?.message;
-                let deposits = found.deposits.into_iter().filter_map(Deposit::from_wire);
-                Ok((
-                    deposits.collect(),
-                    found.header.unwrap_or_default().revision,
-                ))
-            }
-        }
+        let found = self.client.send(call, &request, rpc).await?.message;
+        let deposits = found.deposits.into_iter().filter_map(Deposit::from_wire);
+        let revision = found.header.unwrap_or_default().revision;
+        Ok((deposits.collect(), revision))
     }
 
     async fn mark(&self, marker: String, note: &str) -> Result<(), WriteError> {
