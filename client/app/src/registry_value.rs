@@ -21,10 +21,9 @@ pub fn normalized(content: &[u8]) -> Result<Vec<u8>, AppError> {
 }
 
 pub(crate) fn encode(kind: u32, data: &[u8]) -> Vec<u8> {
-    let units = || Vec::from_iter(data.as_chunks().0.iter().copied().map(u16::from_le_bytes));
     let text = || {
         Some(
-            String::from_utf16(&units())
+            String::from_utf16le(data)
                 .ok()?
                 .strip_suffix('\0')?
                 .to_owned(),

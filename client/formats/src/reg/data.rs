@@ -107,12 +107,5 @@ pub(super) fn value(kind: Kind, bytes: Vec<u8>, strings: Strings) -> Result<Valu
 }
 
 fn utf16(bytes: &[u8]) -> Result<String, String> {
-    let units: Vec<u16> = bytes
-        .chunks_exact(2)
-        .map(|pair| u16::from_le_bytes([pair[0], pair[1]]))
-        .collect();
-    match String::from_utf16(&units) {
-        Ok(text) if bytes.len().is_multiple_of(2) => Ok(text),
-        _ => Err("the bytes of this text are not UTF-16".into()),
-    }
+    String::from_utf16le(bytes).map_err(|_| "the bytes of this text are not UTF-16".into())
 }

@@ -96,15 +96,9 @@ impl Document {
 
 /// Appends the signature to the signed text.
 pub(super) fn with_proof(signed: &str, proof: &Proof) -> String {
-    let mut text = format!("{signed}{BEGIN}\n");
-    let body = BASE64_STANDARD.encode(&proof.certificate);
-    for line in body.as_bytes().chunks(64) {
-        text.extend(line.iter().map(|&byte| char::from(byte)));
-        text.push('\n');
-    }
+    let certificate = holdfast_pki::pem("CERTIFICATE", &proof.certificate);
     let signature = BASE64_STANDARD.encode(&proof.signature);
-    text.push_str(&format!("{END}\n{SIGNATURE}{signature}\n"));
-    text
+    format!("{signed}{certificate}{SIGNATURE}{signature}\n")
 }
 
 /// Splits a file into signed text and signature.
