@@ -58,11 +58,7 @@ impl Key {
     ///
     /// [`KeyError::Empty`] or [`KeyError::TooLong`], unless there are 1 to [`limits::KEY_BYTES`] bytes.
     pub fn new(bytes: impl AsRef<[u8]>) -> Result<Self, KeyError> {
-        Self::copied(bytes.as_ref())
-    }
-
-    /// Creates a key from a slice of bytes, as [`Key::new`] does.
-    pub fn copied(bytes: &[u8]) -> Result<Self, KeyError> {
+        let bytes = bytes.as_ref();
         match bytes.len() {
             0 => Err(KeyError::Empty),
             length if length > limits::KEY_BYTES => Err(KeyError::TooLong { bytes: length }),
@@ -155,7 +151,7 @@ impl TryFrom<&str> for Key {
     type Error = KeyError;
 
     fn try_from(text: &str) -> Result<Self, KeyError> {
-        Self::copied(text.as_bytes())
+        Self::new(text)
     }
 }
 

@@ -146,12 +146,6 @@ pub mod forward {
 #[doc(hidden)]
 pub use transport::{carrier::InProcess, circuit::jittered, member_file::MemberFile};
 
-/// The previous path of [`coalescing_writer`].
-#[doc(hidden)]
-pub mod gather {
-    pub use holdfast_proto::coalescing_writer::CoalescingWriter as Gathered;
-}
-
 pub use client::Client;
 pub use config::{
     cache::StartPolicy,

@@ -9,7 +9,7 @@ pub use self::{
     name::{CertificateName, CertificatePart},
     settings::{
         CertificateProfile, CertificatePurpose, CertificateSettings, CertificateSource,
-        KeyAlgorithm, Template,
+        KeyAlgorithm,
     },
 };
 

@@ -20,8 +20,10 @@ fn replica(folder: &Path) -> Embedded {
     let free = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = free.local_addr().unwrap().to_string();
     drop(free);
-    let node = Embedded::new(folder.join("n1")).name("n1").listen(&address);
-    node.cluster("a secret that only these tests use", [address])
+    Embedded::new(folder.join("n1"))
+        .name("n1")
+        .listen(address.clone())
+        .cluster("0123456789abcdef0123456789abcdef", [address])
 }
 
 async fn store() -> (tempfile::TempDir, Node, Client) {
@@ -308,8 +310,10 @@ async fn values_that_no_reader_could_use_are_refused() {
 
 #[tokio::test]
 async fn secrets_are_recognised_wherever_they_appear() {
-    let (_folder, _node, client) = store().await;
-    client.keyring().create_recovery(1, 1).await.unwrap();
+    let folder = tempfile::tempdir().unwrap();
+    let node = replica(folder.path()).recovery_secret("the secret that opens this test's backups");
+    let node = node.start().await.unwrap();
+    let client = node.client();
     let put = async {
         while client
             .secrets()

@@ -14,12 +14,8 @@ use crate::{Client, ReadError, WriteError, transport::attempt::Attempt};
 /// use holdfast_client::Client;
 ///
 /// # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
-/// # fn give_to_one_person(share: &str) {}
 /// if client.keyring().status().await?.epoch == 0 {
-///     // Once for each cluster. Any two of the three shares restore the secrets of a backup.
-///     for share in client.keyring().create_recovery(3, 2).await? {
-///         give_to_one_person(share.expose());
-///     }
+///     println!("the cluster has no recovery key yet, so it accepts no secrets");
 /// }
 /// # Ok(()) }
 /// ```
@@ -169,8 +165,8 @@ impl KeyringClient {
     /// Registers a recovery key and creates a new epoch that this key can decrypt. Returns the
     /// epoch.
     ///
-    /// [`KeyringClient::create_recovery`] creates, registers and verifies the first recovery key in
-    /// one call.
+    /// An operator uses `kvctl keyring init-recovery`, and a program with a replica uses
+    /// `Embedded::recovery_secret`. Both also create the key and verify it.
     pub async fn init_recovery(&self, new: NewRecovery) -> Result<u64, WriteError> {
         self.init_recovery_as(new, None).await
     }

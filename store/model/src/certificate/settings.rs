@@ -9,6 +9,7 @@ use crate::format;
 
 /// The settings of a certificate. Stored as JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct CertificateSettings {
     /// What the certificate is for.
     pub purpose: CertificatePurpose,
@@ -26,6 +27,9 @@ pub struct CertificateSettings {
     /// The command on the nodes that obtains the certificate from another CA.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub issuer: Option<String>,
+    /// The subject and the usages of the next certificate.
+    #[serde(flatten)]
+    pub profile: CertificateProfile,
 }
 
 fn is_zero(seconds: &u64) -> bool {
@@ -84,6 +88,19 @@ pub enum KeyAlgorithm {
 }
 
 impl CertificateSettings {
+    /// Creates the settings of a certificate without names or options.
+    pub fn new(purpose: CertificatePurpose, source: CertificateSource) -> Self {
+        Self {
+            purpose,
+            source,
+            names: Vec::new(),
+            valid_seconds: 0,
+            algorithm: KeyAlgorithm::default(),
+            issuer: None,
+            profile: CertificateProfile::default(),
+        }
+    }
+
     /// Parses settings from the JSON that [`to_json`](Self::to_json) returns.
     pub fn from_json(json: &str) -> Result<Self, CertificateError> {
         format::read(json).map_err(|error| CertificateError::Settings(error.to_string()))
@@ -115,56 +132,6 @@ pub struct CertificateProfile {
     pub usages: Vec<String>,
 }
 
-/// The whole value of the key `settings`. Released programs build [`CertificateSettings`] field by field, so later fields
-/// are beside it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Template {
-    /// The fields of the first format.
-    #[serde(flatten)]
-    pub settings: CertificateSettings,
-    /// The fields that were added after the first format.
-    #[serde(flatten)]
-    pub profile: CertificateProfile,
-}
-
-impl Template {
-    /// For a certificate without names or options.
-    pub fn new(purpose: CertificatePurpose, source: CertificateSource) -> Self {
-        let settings = CertificateSettings {
-            purpose,
-            source,
-            names: Vec::new(),
-            valid_seconds: 0,
-            algorithm: KeyAlgorithm::default(),
-            issuer: None,
-        };
-        Self {
-            settings,
-            profile: CertificateProfile::default(),
-        }
-    }
-
-    /// Parses the stored value.
-    pub fn from_json(json: &str) -> Result<Self, serde_json::Error> {
-        format::read(json)
-    }
-
-    /// The value to store.
-    pub fn to_json(&self) -> String {
-        format::write(self)
-    }
-
-    /// Whether nodes before [`CERTIFICATE_OPTIONS`](crate::cluster_version::CERTIFICATE_OPTIONS) would not renew it as
-    /// it says.
-    pub fn has_options(&self) -> bool {
-        self.profile != CertificateProfile::default()
-            || matches!(
-                self.settings.algorithm,
-                KeyAlgorithm::Rsa2048 | KeyAlgorithm::Rsa4096
-            )
-    }
-}
-
 macro_rules! text {
     ($type:ty, $what:literal, $($value:path => $text:literal),+) => {
         impl $type {
@@ -192,3 +159,21 @@ macro_rules! text {
 text!(CertificatePurpose, "a purpose", Self::Tls => "tls", Self::Encryption => "encryption", Self::Signing => "signing", Self::Ca => "ca");
 text!(CertificateSource, "a source", Self::Import => "import", Self::Issue => "issue", Self::Request => "request");
 text!(KeyAlgorithm, "a key algorithm", Self::EcdsaP256 => "p256", Self::EcdsaP384 => "p384", Self::Rsa2048 => "rsa2048", Self::Rsa3072 => "rsa3072", Self::Rsa4096 => "rsa4096");
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_settings_are_written_back_byte_for_byte() {
+        for json in [
+            r#"{"purpose":"ca","source":"import","algorithm":"p256","format":1}"#,
+            r#"{"purpose":"tls","source":"request","names":["a"],"valid_seconds":60,"algorithm":"rsa2048","issuer":"acme","subject":"O=Shop","usages":["server"],"format":1}"#,
+        ] {
+            assert_eq!(
+                CertificateSettings::from_json(json).unwrap().to_json(),
+                json
+            );
+        }
+    }
+}
