@@ -30,7 +30,7 @@ use tonic::transport::Channel;
 use self::{call::Call, earlier_mirrors::EarlierMirrors, outage::Outage};
 use crate::{
     ClientOptions, ConnectError, ReadRouting,
-    config::{cache::ReplicaCaches, key_marks::AllMarks},
+    cache::{ReplicaCaches, mark_files::AllMarks},
     coordination::key_watch::ObservedHolds,
     transport::{
         carrier::{Carrier, InProcess},
@@ -94,7 +94,7 @@ pub(crate) struct Inner {
     /// Limits the holds that observe their keys.
     observed_holds: ObservedHolds,
     earlier_mirrors: EarlierMirrors,
-    /// The [marks](crate::config::key_marks) of all handles, whatever caches they have.
+    /// The [marks](crate::held_keys::key_marks) of all handles, whatever caches they have.
     key_marks: AllMarks,
     outage: Mutex<Option<Outage>>,
     /// Reload and renew the certificate, and resolve `srv:` endpoints until the client is dropped.

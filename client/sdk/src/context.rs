@@ -24,7 +24,7 @@ use std::{
 use rustls_pki_types::{CertificateDer, pem::PemObject as _};
 use serde::{Deserialize, Serialize};
 
-use crate::guarded_fs::{Access, Location, Writers};
+use holdfast_os::guarded_fs::{Access, Location, Writers};
 
 /// The name and the addresses of a cluster, and this client's credentials. `Debug` omits the
 /// private key.

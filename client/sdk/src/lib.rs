@@ -62,12 +62,15 @@
 //! | [`coordination`] | leases, locks, elections |
 //! | [`admin`] | access, members, keyring, backups, audit log, fleet, health, alerts |
 //! | [`identity`] | enrolment tokens, and the certificates of clients |
-//! | [`config`] | mirrors, typed configurations, cache, emergency overrides |
+//! | [`mirror`] | copies of a prefix in memory |
+//! | [`cache`] | the encrypted state on disk, for a start without servers |
+//! | [`config`] | typed settings, schemas, emergency overrides |
+//! | [`rollout`] | changes of settings that reach the instances step by step |
 //! | [`certificates`] | certificates of services |
 //! | [`transit`] | named keys for the data of services |
 //! | [`escrow`] | recovery keys of machines |
 //!
-//! The items of `kv`, `coordination`, `admin` and `config` can also be named without their module.
+//! The items of `kv`, `coordination`, `admin`, `mirror`, `cache`, `config` and `rollout` can also be named without their module.
 //!
 //! # Features
 //!
@@ -82,11 +85,19 @@
 //! * `schemas`: publish the schema of a configuration type
 //! * `schema-checks`: check configurations against schemas
 
+// The modules that keep state import each other in one direction. Here `a → b` means that b imports a:
+//
+//     mirror → cache → config
+//              cache → held_keys → certificates, transit → internal
+//
+// `Client` only stores what their handles share.
+
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 pub mod admin;
 #[cfg(feature = "blocking")]
 pub mod blocking;
+pub mod cache;
 pub mod certificates;
 mod client;
 pub mod config;
@@ -97,15 +108,15 @@ mod error;
 pub mod escrow;
 #[cfg(feature = "formats")]
 pub mod formats;
+mod held_keys;
 pub mod identity;
-pub mod kv;
-#[cfg(target_os = "linux")]
 #[doc(hidden)]
-pub mod local_node;
+pub mod internal;
+pub mod kv;
+pub mod mirror;
 mod options;
 mod reason;
-#[doc(hidden)]
-pub mod services;
+pub mod rollout;
 pub mod transit;
 mod transport;
 pub mod units;
@@ -122,36 +133,10 @@ pub mod testing {
     pub use crate::config::typed::memory::MemoryStore;
 }
 
-#[doc(hidden)]
-pub use {holdfast_os::guarded_fs, holdfast_proto::coalescing_writer};
-
-/// The last good state, for the agent's sets and commands, and for embedded replicas.
-#[doc(hidden)]
-pub mod last_good {
-    pub use crate::config::{
-        cache::{ReplicaCaches, SavedState},
-        held_keys::{HeldKey, HeldKeys},
-        key_marks::KeyMarks,
-        last_good::{LastGood, Trial},
-        own_handles::OwnHandles,
-    };
-}
-
-/// What the agent needs to forward requests.
-#[doc(hidden)]
-pub mod forward {
-    pub use crate::{client::forward::*, kv::entry::to_wire};
-}
-
-#[doc(hidden)]
-pub use transport::{carrier::InProcess, circuit::jittered, member_file::MemberFile};
-
+#[doc(inline)]
+pub use cache::StartPolicy;
 pub use client::Client;
-pub use config::{
-    cache::StartPolicy,
-    mirror::Mirror,
-    typed::{Config, ConfigBuilder, ConfigError, Form, Place, SaveError},
-};
+pub use config::typed::{Config, ConfigBuilder, ConfigError, Form, Place, SaveError};
 pub use context::{Context, ContextError};
 pub use coordination::{lease::Lease, lock::LockGuard};
 pub use core_dump::forbid_core_dumps;
@@ -163,6 +148,8 @@ pub use kv::{
     watch::{Watch, WatchItem},
     write::Written,
 };
+#[doc(inline)]
+pub use mirror::Mirror;
 pub use options::{ClientOptions, Expected, PutOptions, RangeOptions};
 pub use reason::Reason;
 /// The version of rustls whose traits the [`certificates`] implement.
@@ -190,18 +177,19 @@ pub use admin::{
     Subject, TestDelivery, Traffic, VerifiedBackup, default_instance,
 };
 
+// Programs may name the items of `cache` without their module.
+#[doc(hidden)]
+pub use cache::{CacheError, CacheStatus, KeptMirror, KeptMirrorBuilder, KeptMirrorError};
+
 // Programs may name the items of `config` without their module.
 #[cfg(feature = "figment")]
 #[doc(hidden)]
 pub use config::ConfigProvider;
 #[doc(hidden)]
 pub use config::{
-    CacheError, CacheStatus, Chosen, ConfigLayers, ConfigRead, ConfigSchema, ConfigStatus,
-    Explanation, FieldError, InvalidKey, KeptMirror, KeptMirrorBuilder, KeptMirrorError, Layer,
-    LayerEntry, MirrorChanges, MirrorOptions, MirrorRead, MirrorReveal, MirrorView, Mirrored,
-    MirroredSecret, NewRollout, Override, OverrideError, OverrideFormat, OverrideTerms, Rejected,
-    Rollout, RolloutError, RolloutState, RolloutStep, RolloutStepError, RolloutsClient,
-    TypedReadError,
+    Chosen, ConfigLayers, ConfigRead, ConfigSchema, ConfigStatus, Explanation, FieldError,
+    InvalidKey, Layer, LayerEntry, Override, OverrideError, OverrideFormat, OverrideTerms,
+    Rejected, TypedReadError,
 };
 #[cfg(feature = "schema-checks")]
 #[doc(hidden)]
@@ -222,6 +210,18 @@ pub use kv::{
     ReadRouting, Recipe, RecipeError, Relation, Retention, RevealOptions, Revealed, RolledBack,
     SecretError, SecretPutOptions, SecretWritten, StoredChange, Target, Timestamp, Transacted,
     Transaction, ValueKind, Version, WatchError, WatchEvent, WatchOptions, limits,
+};
+
+// Programs may name the items of `mirror` without their module.
+#[doc(hidden)]
+pub use mirror::{
+    MirrorChanges, MirrorOptions, MirrorRead, MirrorReveal, MirrorView, Mirrored, MirroredSecret,
+};
+
+// Programs may name the items of `rollout` without their module.
+#[doc(hidden)]
+pub use rollout::{
+    NewRollout, Rollout, RolloutError, RolloutState, RolloutStep, RolloutStepError, RolloutsClient,
 };
 
 /// Compiles the examples of the reference.

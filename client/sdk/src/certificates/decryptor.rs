@@ -14,10 +14,8 @@ use super::{
 };
 use crate::{
     Entry, Key, Mirror, ReadError, Revision, Secret, Value,
-    config::{
-        held_keys::{HeldKey, HeldKeys, SharedKeys},
-        mirror::MirrorSnapshot,
-    },
+    held_keys::{HeldKey, HeldKeys, SharedKeys},
+    mirror::MirrorSnapshot,
 };
 
 /// Decrypts data with any version of a certificate that the cluster keeps.

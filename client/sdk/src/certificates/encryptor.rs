@@ -15,11 +15,11 @@ use super::{
 };
 use crate::{
     Mirror, Revision, Secret,
-    config::{
-        held_keys::{HeldKey, HeldKeys},
+    held_keys::{
+        HeldKey, HeldKeys,
         key_marks::{self, KeyMarks},
-        mirror::MirrorSnapshot,
     },
+    mirror::MirrorSnapshot,
 };
 
 /// Encrypts data with a certificate, and follows its renewals.

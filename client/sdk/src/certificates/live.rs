@@ -22,11 +22,9 @@ use super::{
 };
 use crate::{
     CacheStatus, Client, KeptMirror, Mirror, Secret, StartPolicy,
-    config::{
-        cache::{Claim, SavedState},
-        held_keys::UnreadableFiles,
-        mirror::{ChangeReceiver, MirrorSnapshot},
-    },
+    cache::{Claim, SavedState},
+    held_keys::UnreadableFiles,
+    mirror::{ChangeReceiver, MirrorSnapshot},
 };
 
 /// Follows the keys of a certificate. Updates stop when it is dropped.

@@ -21,7 +21,7 @@ use super::{
     CertificateName, CertificatePart, KeyUri, KeyedCertificate,
     live::{BuildVersion, Live, Version, VersionError, certificate_text},
 };
-use crate::{CacheStatus, Client, config::mirror::MirrorSnapshot};
+use crate::{CacheStatus, Client, mirror::MirrorSnapshot};
 
 /// A certificate of the cluster with its private key, for servers and clients that use rustls.
 ///

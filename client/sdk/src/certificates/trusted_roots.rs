@@ -23,7 +23,7 @@ use super::{
     CertificateName, CertificatePart,
     live::{Live, Version, VersionError, certificate_text},
 };
-use crate::{CacheStatus, Client, config::mirror::MirrorSnapshot};
+use crate::{CacheStatus, Client, mirror::MirrorSnapshot};
 
 /// The CA certificates of a certificate in the cluster, as trusted roots for servers and clients
 /// that use rustls.

@@ -190,7 +190,6 @@ impl From<Failure> for NotForwarded {
 }
 
 /// A status with a machine-readable reason.
-#[doc(hidden)]
 pub fn refusal(code: Code, reason: &'static str, message: impl Into<String>) -> Status {
     let mut status = Status::new(code, message);
     status

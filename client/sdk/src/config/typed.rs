@@ -44,8 +44,7 @@ use parking_lot::Mutex;
 use tokio::{sync::watch, task::JoinSet};
 
 use crate::{
-    Layer, Mirror, Origin, Override, Reporter,
-    config::{AwaitedRevision, cache::CacheStatus},
+    Layer, Mirror, Origin, Override, Reporter, cache::CacheStatus, mirror::AwaitedRevision,
 };
 
 /// The settings of a service, as a value of its own type that follows the cluster. [`Client::config`](crate::Client::config)

@@ -45,8 +45,6 @@
 
 mod batch;
 mod import;
-#[doc(hidden)]
-pub mod origin;
 mod plan;
 #[cfg(test)]
 mod tests;

@@ -10,7 +10,7 @@ use std::{
 };
 
 use holdfast_model::token::{ENROLMENT, JOIN, TokenText, WAITING};
-use holdfast_os::{Replacement, host_name};
+use holdfast_os::{Replacement, guarded_fs, host_name};
 use holdfast_proto::{Timestamp, v1};
 use rustls_pki_types::{CertificateDer, pem::PemObject as _};
 use x509_parser::extensions::GeneralName;
@@ -18,7 +18,6 @@ use x509_parser::extensions::GeneralName;
 use crate::{
     Client, ClientKey, ClientOptions, ConnectError, Context, IssuedCertificate, Reason,
     error::{Failure, within},
-    guarded_fs,
     transport::{attempt::Attempt, connect::Dialer, credentials::Credentials, node::Nodes, tls},
 };
 

@@ -181,7 +181,6 @@ pub(crate) fn entries(wire: Vec<v1::Entry>) -> Result<Vec<Entry>, InvalidRespons
 }
 
 /// Encodes an entry, for the agent.
-#[doc(hidden)]
 pub fn to_wire(entry: &Entry) -> v1::Entry {
     entry.to_wire()
 }

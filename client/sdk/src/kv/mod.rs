@@ -1,7 +1,7 @@
 //! Keys and values: reads, writes, transactions, watches, history and secrets.
 //!
 //! One module for each kind of request. State that outlives a request, such as a mirror, belongs to
-//! [`config`](crate::config).
+//! [`mirror`](crate::mirror).
 
 pub(crate) mod change;
 pub(crate) mod entry;
@@ -25,8 +25,6 @@ pub use self::{
     watch::{EventKind, WatchEvent},
     write::Deleted,
 };
-#[doc(hidden)]
-pub use self::{history::RangeHistory, read::Pages};
 pub use crate::{
     error::WatchError,
     options::{

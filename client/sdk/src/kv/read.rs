@@ -13,7 +13,6 @@ use crate::{
 };
 
 /// The pages of a range, all of the same revision.
-#[doc(hidden)]
 pub struct Pages<'a> {
     client: &'a Client,
     /// `None` after the last page.

@@ -15,12 +15,12 @@ use super::{KeyVersions, TransitError, TransitName, question::Questions, report}
 use crate::{
     Client, Entry, Mirror, MirrorOptions, MirrorReveal, RangeOptions, ReadError, Report, Secret,
     StartPolicy, Subject,
-    config::{
-        held_keys::{HeldKeys, SharedKeys},
+    held_keys::{
+        HeldKeys, SharedKeys,
         holder_reporter::HolderReporter,
         key_marks::{self, KeyMarks},
-        mirror::MirrorSnapshot,
     },
+    mirror::MirrorSnapshot,
 };
 
 /// The largest plaintext that a named key encrypts, and the largest associated data: 4 MiB each.

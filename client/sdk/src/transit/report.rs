@@ -8,12 +8,8 @@ use holdfast_seal::transit::digest;
 use super::{KeyVersions, TransitName, key::Uses};
 use crate::{
     Entry, KeptMirror, Mirror, Origin, Report, ReportItem, Subject, Value,
-    config::{
-        held_keys::{HeldKey, HeldKeys},
-        holder_reporter::HolderReporter,
-        key_marks,
-        mirror::MirrorSnapshot,
-    },
+    held_keys::{HeldKey, HeldKeys, holder_reporter::HolderReporter, key_marks},
+    mirror::MirrorSnapshot,
 };
 
 /// Reports on one key. Also maintains its held versions and their marks, and keeps the cache open.

@@ -12,6 +12,7 @@ use std::{
 };
 
 use holdfast_os::net;
+use holdfast_proto::coalescing_writer::CoalescingWriter;
 use http::Uri;
 use hyper_util::rt::TokioIo;
 use rustls::AlertDescription;
@@ -26,7 +27,6 @@ use tonic::transport::Endpoint;
 
 use crate::{
     ConnectError,
-    coalescing_writer::CoalescingWriter,
     options::ClientOptions,
     transport::{
         carrier::Carrier,

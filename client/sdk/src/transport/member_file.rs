@@ -10,9 +10,9 @@ use std::{
     time::SystemTime,
 };
 
-use holdfast_os::Replacement;
+use holdfast_os::{Replacement, guarded_fs};
 
-use crate::{context::is_host_and_port, guarded_fs, transport::generation::Proof};
+use crate::{context::is_host_and_port, transport::generation::Proof};
 
 /// A file with one address per line, in one of several folders.
 #[derive(Clone, Debug)]

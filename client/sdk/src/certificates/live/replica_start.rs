@@ -8,8 +8,8 @@ use super::{
 };
 use crate::{
     Mirror, StartPolicy,
+    cache::{Claim, EarlierStates, Reader, ReplicaCaches, SavedState},
     certificates::CertificateLoadError,
-    config::cache::{Claim, EarlierStates, Reader, ReplicaCaches, SavedState},
 };
 
 /// Starts with the replica's version, unless a process that had kept running would use an earlier one.
@@ -89,7 +89,7 @@ async fn last_good<T: Send>(
         client.mirror_from(
             source.prefix.clone(),
             options,
-            &state.to_cached(0),
+            state.to_cached(0).for_mirror(),
             None,
             None,
         )

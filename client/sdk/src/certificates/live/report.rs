@@ -7,7 +7,7 @@ use holdfast_model::report::ItemKind;
 use super::{LiveSource, Shared, Usage, Version};
 use crate::{
     KeptMirror, Mirror, Origin, Report, ReportItem, Reporter, Subject,
-    certificates::CertificateInfo, config::holder_reporter::HolderReporter,
+    certificates::CertificateInfo, held_keys::holder_reporter::HolderReporter,
 };
 
 /// Reports on one certificate.

@@ -6,11 +6,9 @@ use super::{BuildVersion, LiveSource, Usage, Version, report::VersionReporter};
 use crate::{
     KeptMirror, KeptMirrorError, Mirror, MirrorOptions, MirrorReveal, MirrorView, RangeOptions,
     ReadError, Secret, StartPolicy,
+    cache::{ReplicaCaches, Review, SavedState},
     certificates::CertificateLoadError,
-    config::{
-        cache::{ReplicaCaches, Review, SavedState},
-        mirror::MirrorSnapshot,
-    },
+    mirror::MirrorSnapshot,
 };
 
 /// The first version, and what it came from.

@@ -5,7 +5,7 @@ use std::{fmt, path::PathBuf};
 use holdfast_proto::Key;
 use serde::de::Expected;
 
-use crate::{CacheError, ReadError, config::cache::StartError, user_code::Panicked};
+use crate::{CacheError, ReadError, cache::StartError, user_code::Panicked};
 
 /// Why a [`Config`](crate::Config) could not be opened, or has rejected a state of its settings.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]

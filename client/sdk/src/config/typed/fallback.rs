@@ -1,4 +1,4 @@
-//! The [last good state](crate::config::last_good) of a service that reports its health. For other services, that is the last
+//! The [last good state](crate::cache::last_good) of a service that reports its health. For other services, that is the last
 //! accepted one, in their cache.
 
 use std::{collections::BTreeMap, time::Duration};
@@ -9,11 +9,11 @@ use tokio::time::Instant;
 use super::{ConfigError, Explanation};
 use crate::{
     Client, Mirror,
-    config::{
-        cache::{CacheLocation, Claim, EarlierStates, Reader, SavedState},
+    cache::{
+        CacheLocation, Claim, EarlierStates, Reader, SavedState,
         last_good::{LastGood, Trial, cache_name},
-        mirror::MirrorSnapshot,
     },
+    mirror::MirrorSnapshot,
 };
 
 /// Identifies the values of a configuration.

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     Entry, Key, MirrorView, Value,
-    config::mirror::{SecretSnapshot, Secrets},
+    mirror::{SecretSnapshot, Secrets},
     user_code::catch_panic,
 };
 

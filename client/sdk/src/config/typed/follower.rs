@@ -13,11 +13,8 @@ use super::{
 };
 use crate::{
     Client, Mirror, Override,
-    config::{
-        cache::{CacheQueue, SavedState},
-        last_good::Trial,
-        mirror::{ChangeReceiver, MirrorSnapshot},
-    },
+    cache::{CacheQueue, SavedState, last_good::Trial},
+    mirror::{ChangeReceiver, MirrorSnapshot},
 };
 
 /// The task that builds a configuration from each state of the mirror.

@@ -7,7 +7,7 @@ use imbl::OrdMap;
 
 use crate::{
     Entry, Key, MirrorView, Secret, Value,
-    config::mirror::{RevealedSecret, SecretSnapshot, Secrets},
+    mirror::{RevealedSecret, SecretSnapshot, Secrets},
 };
 
 /// Clones are cheap.

@@ -26,7 +26,7 @@ use super::{
     unused,
 };
 use crate::{
-    Entry, MirrorView, Override, Secret, client::SecretFilter, config::mirror::SecretSnapshot,
+    Entry, MirrorView, Override, Secret, client::SecretFilter, mirror::SecretSnapshot,
     user_code::catch_panic,
 };
 

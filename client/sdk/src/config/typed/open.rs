@@ -28,8 +28,8 @@ use super::{
 };
 use crate::{
     Client, ConfigSchema, MirrorOptions, StartPolicy, Subject,
+    cache::{CacheLocation, CacheQueue, CacheWriter, EarlierStates, Reader},
     config::{
-        cache::{CacheLocation, CacheQueue, CacheWriter, EarlierStates, Reader},
         overrides::{Administrators, ClusterCa},
         schema::publish::publish,
     },

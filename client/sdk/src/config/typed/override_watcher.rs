@@ -226,7 +226,7 @@ async fn read(path: &std::path::Path) -> io::Result<String> {
     use tokio::io::AsyncReadExt as _;
     let mut text = String::new();
     let path = path.to_owned();
-    let file = tokio::task::spawn_blocking(|| crate::guarded_fs::open(path)).await??;
+    let file = tokio::task::spawn_blocking(|| holdfast_os::guarded_fs::open(path)).await??;
     let file = tokio::fs::File::from_std(file);
     file.take(MAX_BYTES).read_to_string(&mut text).await?;
     Ok(text)

@@ -8,9 +8,7 @@ use super::{
 };
 use crate::{
     Mirror, StartPolicy,
-    config::cache::{
-        EarlierStates, SavedState, ServerRequirements, StartError as _, StateSource as _,
-    },
+    cache::{EarlierStates, SavedState, ServerRequirements, StartError as _, StateSource as _},
 };
 
 /// Starts with the replica's state if that works, and otherwise with the last good one.

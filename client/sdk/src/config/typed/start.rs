@@ -16,11 +16,9 @@ use super::{
 };
 use crate::{
     Client, Mirror, MirrorOptions, MirrorView, ReadError, StartPolicy,
-    config::{
-        cache::{Cache, CachedState, SavedState, ServerRequirements, StateSource},
-        mirror::{MirrorSnapshot, SecretSnapshot},
-        overrides::Administrators,
-    },
+    cache::{Cache, CachedState, SavedState, ServerRequirements, StateSource},
+    config::overrides::Administrators,
+    mirror::{MirrorSnapshot, SecretSnapshot},
 };
 
 /// The initial state of a configuration.
@@ -199,9 +197,9 @@ impl<T: DeserializeOwned + Send + Sync + 'static> StateSource for ConfigSource<'
         let prefix = self.loader.prefix.clone();
         // The history of an embedded replica has priority over the caches in its folder.
         let seen = self.cache.map(|_| saved.seen());
-        let mirror = self
-            .client
-            .mirror_from(prefix, self.options.clone(), saved, seen, None);
+        let mirror =
+            self.client
+                .mirror_from(prefix, self.options.clone(), saved.for_mirror(), seen, None);
         let snapshot = MirrorSnapshot {
             view: Arc::new(saved.view.clone()),
             ..mirror.snapshot()

@@ -11,7 +11,7 @@ use tokio::{
 use super::{ConfigError, Shared, layers::Place, loader::ConfigLoader};
 use crate::{
     CacheStatus, Mirror, Origin, Report, ReportItem, ReportState, ReportedOverride, Reporter,
-    Rollout, Subject, config::cache::ReportShare,
+    Rollout, Subject, cache::ReportShare,
 };
 
 /// Reports on one configuration.

@@ -2,7 +2,7 @@
 
 use super::TransitKey;
 use crate::{
-    config::key_marks,
+    held_keys::key_marks,
     transit::{KeyVersions, TransitError},
 };
 

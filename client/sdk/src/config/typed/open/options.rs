@@ -6,10 +6,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value as Json;
 
 use super::ConfigBuilder;
-use crate::{
-    MirrorReveal, Secret, StartPolicy,
-    config::{cache::CacheLocation, typed::ConfigError},
-};
+use crate::{MirrorReveal, Secret, StartPolicy, cache::CacheLocation, config::typed::ConfigError};
 
 impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
     /// Adds a role of this service or node, so that keys with `@role:NAME` apply to it.
