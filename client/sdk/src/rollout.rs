@@ -10,12 +10,11 @@ use holdfast_model::{
     rollout::{NewValue, instances_key, record_key},
     secret,
 };
-use holdfast_proto::{Key, KeyError, KeyRange, Revision, Value, v1};
+use holdfast_proto::{Key, KeyError, KeyRange, Revision, Value};
 
 use crate::{
     Client, Found, RangeOptions, ReadError, Secret, Transaction, WriteError,
     kv::{entry::Entry, secret::stage},
-    transport::attempt::Attempt,
 };
 
 /// Starts, shows and stops rollouts of configurations.

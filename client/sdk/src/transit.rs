@@ -53,7 +53,6 @@ impl TransitClient {
     /// # Errors
     ///
     /// * [`TransitError::Exists`] if a key has this name.
-    /// * [`TransitError::NotPossible`] if a node runs a release without named keys.
     /// * [`TransitError::Read`] or [`TransitError::Write`] if no majority answers, or if the cluster refuses the request.
     ///   Only after [`WriteError::Unknown`] may the key have been created.
     ///

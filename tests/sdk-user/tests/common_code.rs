@@ -20,10 +20,8 @@ fn replica(folder: &Path) -> Embedded {
     let free = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = free.local_addr().unwrap().to_string();
     drop(free);
-    Embedded::new(folder.join("n1"))
-        .name("n1")
-        .listen(address.clone())
-        .cluster("0123456789abcdef0123456789abcdef", [address])
+    let node = Embedded::new(folder.join("n1")).name("n1").listen(&address);
+    node.cluster("a secret that only these tests use", [address])
 }
 
 async fn store() -> (tempfile::TempDir, Node, Client) {

@@ -10,12 +10,13 @@ use holdfast_proto::{Backoff, v1};
 
 use super::Client;
 use crate::{
-    ConnectError, MemberFile,
+    ConnectError,
     client::call::is_about_trust,
     reason::{self, FailureClass},
     transport::{
         attempt::Attempt,
         circuit::jittered,
+        member_file::MemberFile,
         node::{Needs, Node},
     },
 };

@@ -8,7 +8,8 @@ use futures::future::BoxFuture;
 use holdfast_proto::{Key, KeyRange, Revision, v1};
 
 use crate::{
-    Client, Entry, RangeOptions, ReadError, WriteError, kv::entry::InvalidResponse,
+    Client, Entry, RangeOptions, ReadError, WriteError,
+    kv::{entry::InvalidResponse, read},
     transport::attempt::Attempt,
 };
 

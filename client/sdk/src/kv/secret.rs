@@ -17,7 +17,6 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use holdfast_model::secret;
 use holdfast_proto::{Key, LeaseId, Revision, limits, v1};
-use holdfast_seal::SecretType;
 use prost::Message as _;
 use zeroize::Zeroize as _;
 
@@ -105,8 +104,7 @@ impl SecretsClient {
     /// After [`WriteError::Unknown`], the write may have been applied. After any other error,
     /// nothing was written:
     ///
-    /// * [`WriteError::Invalid`] if the key is invalid, the secret is too large, or the secret has
-    ///   a [type](SecretType) and some nodes are too old for that.
+    /// * [`WriteError::Invalid`] if the key is invalid, or the secret is too large.
     /// * [`WriteError::Denied`] if the client may not write the key.
     /// * [`WriteError::Refused`] if the cluster has no verified recovery key yet
     ///   ([`Reason::NoKeyring`](crate::Reason::NoKeyring)), the write breaks a schema ([`Reason::Schema`](crate::Reason::Schema)), or the store is
@@ -138,7 +136,7 @@ impl SecretsClient {
 
     /// Stores a secret under a key, with a condition, a lease or a comment for the history.
     ///
-    /// An untyped secret gets the [type](SecretType) of the secret that it replaces, if it fits
+    /// An untyped secret gets the [type](crate::secret::SecretType) of the secret that it replaces, if it fits
     /// that type.
     ///
     /// # Errors

@@ -307,8 +307,6 @@ impl Client {
     /// * [`WriteError::Denied`] if the client lacks the right for a condition or an operation.
     /// * [`WriteError::Refused`] if the transaction writes a key twice ([`Reason::DuplicateKey`]),
     ///   exceeds a limit, or has a write that [`Client::put`] would refuse.
-    /// * [`WriteError::Invalid`] if the transaction has a secret, and some nodes are too old for
-    ///   that.
     /// * [`WriteError::Unreachable`] if no server accepts the request in time, and
     ///   [`WriteError::Unauthorized`] if authentication fails.
     ///

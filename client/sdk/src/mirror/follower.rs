@@ -86,7 +86,7 @@ impl Follower {
                         checking = None;
                         self.shared.has_quorum.store(confirmed.is_some(), Ordering::Release);
                         match confirmed {
-                            // The cluster went back. The watch's connection may be dead, or its server too old to notice.
+                            // The cluster went back. The watch's connection may be dead.
                             Some((newest, _)) if Some(newest) < delivered_before.min(self.watch.delivered()) => {
                                 self.watch.start_over();
                             }

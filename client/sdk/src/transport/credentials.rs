@@ -23,7 +23,9 @@ use rustls::ClientConfig;
 use tokio::sync::Notify;
 
 use crate::{
-    ConnectError, Context, ContextError, MemberFile, transport::tls, user_code::catch_panic,
+    ConnectError, Context, ContextError,
+    transport::{member_file::MemberFile, tls},
+    user_code::catch_panic,
 };
 
 /// The TLS configuration of a context.
