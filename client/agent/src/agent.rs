@@ -2,7 +2,9 @@
 
 use std::{path::Path, sync::Arc, time::Duration};
 
-use holdfast_client::{Client, ClientOptions, Context, MemberFile, Place, default_instance};
+use holdfast_client::{
+    Client, ClientOptions, Context, Place, default_instance, internal::MemberFile,
+};
 use holdfast_os::{StopSignals, modes};
 
 use crate::{

@@ -9,7 +9,7 @@ mod wait;
 
 use std::{path::Path, process::ExitCode};
 
-use holdfast_client::guarded_fs;
+use holdfast_os::guarded_fs;
 
 use crate::{
     arguments::{Arguments, Command},

@@ -10,7 +10,7 @@ use std::{collections::BTreeSet, time::Duration};
 use futures::future::join_all;
 use holdfast_client::{
     CacheError, Client, FleetEntry, Report, ReportState, Subject, default_instance,
-    last_good::HeldKeys,
+    internal::HeldKeys,
 };
 use holdfast_model::{finding::AGENTS, report::ItemKind};
 use tokio::time::timeout;

@@ -26,7 +26,7 @@ use std::time::{Duration, SystemTime};
 
 use holdfast_client::{
     Client, Key, Report, ReportItem, Reporter, Secret, Subject, default_instance, escrow::Deposit,
-    jittered,
+    internal::jittered,
 };
 use holdfast_model::escrow::folder_of;
 use holdfast_proto::{
@@ -225,7 +225,7 @@ impl Escrow {
             heard_at_ms: record.heard_at_ms,
             next,
         };
-        let mut response = self.client.escrow().check_in(machine, &request).await?;
+        let mut response = self.client.escrow().check_in(&request).await?;
         if let Some(checked) = &mut self.checked {
             checked.is_reported = true;
         }

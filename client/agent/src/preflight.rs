@@ -8,8 +8,8 @@ mod sandbox;
 
 use std::path::Path;
 
-use holdfast_client::{ClientOptions, guarded_fs};
-use holdfast_os::Owner;
+use holdfast_client::ClientOptions;
+use holdfast_os::{Owner, guarded_fs};
 
 pub(crate) use self::{addresses::claim_addresses, sandbox::Sandbox};
 use crate::{

@@ -58,7 +58,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use holdfast_client::guarded_fs;
+use holdfast_os::guarded_fs;
 use serde::Deserialize;
 
 pub(crate) use self::{

@@ -13,8 +13,8 @@ use std::{collections::BTreeMap, ops::RangeInclusive, sync::Arc};
 use holdfast_client::{
     Chosen, Entry, InvalidKey, MirrorView, MirroredSecret, Place, Secret, Value,
     certificates::CertificateName,
-    formats::{FileFormat, origin},
-    last_good::{HeldKey, SavedState},
+    formats::FileFormat,
+    internal::{HeldKey, SavedState, origin},
 };
 use holdfast_model::certificate;
 

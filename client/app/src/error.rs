@@ -1,6 +1,6 @@
 //! Why an operation on an app has failed.
 
-use holdfast_client::{ReadError, Revision, WriteError, services::ServiceError};
+use holdfast_client::{ReadError, Revision, WriteError, internal::services::ServiceError};
 use holdfast_model::record::Violation;
 use holdfast_os::DirectoryError;
 

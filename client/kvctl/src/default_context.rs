@@ -79,8 +79,8 @@ fn ask(dir: &Path) -> Result<(String, Result<Context, String>), CommandError> {
     #[cfg(windows)]
     let answer = Err("no node runs on Windows");
     #[cfg(not(windows))]
-    let answer =
-        holdfast_client::local_node::ask(dir).map(|it| (it.node, it.root.map(Context::from)));
+    let answer = holdfast_client::internal::local_node::ask(dir)
+        .map(|it| (it.node, it.root.map(Context::from)));
     answer.map_err(|error| {
         CommandError::unreachable(format!(
             "there is no context, and the node in {} does not answer: {error}; {}, \

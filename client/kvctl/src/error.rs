@@ -6,7 +6,7 @@ use holdfast_client::{
     ConnectError, ContextError, LockError, OverrideError, ReadError, WatchError, WriteError,
     formats::{FormatError, ImportError, RenderError},
     identity::EnrolmentError,
-    services::ServiceError,
+    internal::services::ServiceError,
     transit::TransitError,
 };
 use holdfast_os::chain;

@@ -7,8 +7,8 @@ use std::{
     path::Path,
 };
 
-use holdfast_client::{Secret, guarded_fs, limits};
-use holdfast_os::{create_file, interactive};
+use holdfast_client::{Secret, limits};
+use holdfast_os::{create_file, guarded_fs, interactive};
 use zeroize::Zeroizing;
 
 use crate::error::CommandError;

@@ -6,7 +6,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use holdfast_client::{Client, ClientOptions, ConnectError, Context, MemberFile, Origin};
+use holdfast_client::{Client, ClientOptions, ConnectError, Context, Origin, internal::MemberFile};
 
 use crate::{
     arguments::{Common, Format},

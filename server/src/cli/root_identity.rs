@@ -10,7 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use holdfast_client::local_node::{self, Answer, RootIdentity};
+use holdfast_client::internal::local_node::{self, Answer, RootIdentity};
 use holdfast_core::Role;
 use holdfast_kernel::{
     api::certificates,

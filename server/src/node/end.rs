@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use holdfast_client::last_good::ReplicaCaches;
+use holdfast_client::internal::ReplicaCaches;
 use holdfast_kernel::{dir::DirError, tasks::membership};
 
 use super::{IfRemoved, Node, StartError, Stopped};

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{FutureExt as _, future::BoxFuture, stream};
-use holdfast_client::InProcess;
+use holdfast_client::internal::InProcess;
 use holdfast_kernel::{access::Caller, status::Reason};
 use holdfast_model::advice::without_tools;
 use holdfast_proto::{deadline, v1};

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use holdfast_client::MemberFile;
+use holdfast_client::internal::MemberFile;
 use holdfast_core::Role;
 use holdfast_kernel::{
     context::NodeContext,

@@ -24,7 +24,7 @@ use std::{
 };
 
 use futures::future::BoxFuture;
-use holdfast_client::{Client, last_good::ReplicaCaches};
+use holdfast_client::{Client, internal::ReplicaCaches};
 use holdfast_core::State;
 use holdfast_kernel::{
     access::Caller,

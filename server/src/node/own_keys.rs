@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use holdfast_client::{Client, last_good::OwnHandles};
+use holdfast_client::{Client, internal::OwnHandles};
 use holdfast_kernel::{context::NodeContext, tasks::Rounds};
 
 use crate::features::holders::members;

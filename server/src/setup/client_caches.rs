@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use holdfast_client::last_good::ReplicaCaches;
+use holdfast_client::internal::ReplicaCaches;
 use holdfast_kernel::dir::NodeDir;
 use holdfast_seal::NodeKey;
 

@@ -395,5 +395,5 @@ pub(crate) fn check_limit(
 
 /// Parses a key. Copies it, because the message may share a larger buffer.
 pub(crate) fn parse_key(bytes: &Bytes) -> Result<Key, KeyError> {
-    Key::copied(bytes)
+    Key::new(bytes)
 }

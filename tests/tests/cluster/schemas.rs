@@ -5,7 +5,7 @@ use std::time::Duration;
 use holdfast_client::{
     Client, Config, HistoryOptions, Key, Operation, Reason, Revision, Secret, Transaction, Value,
     WriteError,
-    config::{NewRollout, RolloutState},
+    rollout::{NewRollout, RolloutState},
 };
 use holdfast_tests::harness::{
     Cluster, ClusterOptions,

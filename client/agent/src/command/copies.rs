@@ -3,8 +3,8 @@
 use std::{error::Error, io::Write as _, path::Path, process::ExitCode};
 
 use holdfast_app::{Attachment, Changes, Entry, Kind, Owners, Scope, install};
-use holdfast_client::{ClientOptions, guarded_fs};
-use holdfast_os::create_file;
+use holdfast_client::ClientOptions;
+use holdfast_os::{create_file, guarded_fs};
 use holdfast_proto::Timestamp;
 
 use crate::{

@@ -8,9 +8,9 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use holdfast_client::{escrow::Deposit, guarded_fs};
+use holdfast_client::escrow::Deposit;
 use holdfast_model::escrow;
-use holdfast_os::{modes, replace_file, write_options};
+use holdfast_os::{guarded_fs, modes, replace_file, write_options};
 use serde::{Deserialize, Serialize};
 
 use super::{EscrowError, next::Next};

@@ -46,7 +46,7 @@ async fn report_one(client: &Client, file: &RecordFile, host: &str) -> Result<()
             hardware: identity::hardware(machine),
             ..v1::EscrowCheckInRequest::default()
         };
-        client.escrow().check_in(machine, &request).await?;
+        client.escrow().check_in(&request).await?;
     }
     Ok(file.remove()?)
 }

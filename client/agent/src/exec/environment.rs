@@ -1,6 +1,6 @@
 //! The environment variables of a command.
 
-use holdfast_client::{ReadError, last_good::SavedState};
+use holdfast_client::{ReadError, internal::SavedState};
 use tokio::process::Command;
 
 use crate::{

@@ -10,7 +10,7 @@
 
 use std::{ffi::OsString, pin::pin, process::ExitStatus, sync::Arc, time::Duration};
 
-use holdfast_client::last_good::Trial;
+use holdfast_client::internal::Trial;
 use holdfast_os::{ForwardedSignals, Signal, WrappedCommand, is_stop_request};
 use tokio::{
     sync::{mpsc, oneshot, watch},

@@ -7,7 +7,7 @@ use std::{
 
 use holdfast_client::{
     Place, ReadError,
-    last_good::{LastGood, Trial},
+    internal::{LastGood, Trial},
 };
 use tokio::{
     sync::{mpsc, oneshot, watch},

@@ -9,8 +9,8 @@ use std::{
 };
 
 use holdfast_app::{AppError, Kind};
-use holdfast_client::{Client, Secret, guarded_fs};
-use holdfast_os::{Access, AccountId, Owner, modes, replace_file};
+use holdfast_client::{Client, Secret};
+use holdfast_os::{Access, AccountId, Owner, guarded_fs, modes, replace_file};
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 

@@ -7,8 +7,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use holdfast_client::{Secret, guarded_fs};
-use holdfast_os::{modes, replace_file};
+use holdfast_client::Secret;
+use holdfast_os::{guarded_fs, modes, replace_file};
 use holdfast_seal::{
     OsRandom, StreamOpener, StreamSealer, SymmetricKey,
     stream::{Reader, Unlock},

@@ -2,8 +2,7 @@
 
 use std::{fs, io};
 
-use holdfast_client::guarded_fs;
-use holdfast_os::replace_file;
+use holdfast_os::{guarded_fs, replace_file};
 use holdfast_plan::set::{Case, Digest, EditKind, Search, Symptom};
 use serde::Deserialize;
 

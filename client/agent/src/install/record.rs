@@ -11,8 +11,7 @@ use std::{
 };
 
 use holdfast_app::{Changes, Manifest};
-use holdfast_client::guarded_fs;
-use holdfast_os::{AccountId, Replacement, modes, write_options};
+use holdfast_os::{AccountId, Replacement, guarded_fs, modes, write_options};
 use holdfast_plan::set::{Memory, SLOTS, Slot};
 use serde::{Deserialize, Serialize};
 

@@ -10,8 +10,8 @@ use std::{
     time::Duration,
 };
 
-use holdfast_client::{Client, Subject, default_instance, guarded_fs};
-use holdfast_os::modes;
+use holdfast_client::{Client, Subject, default_instance};
+use holdfast_os::{guarded_fs, modes};
 use serde::{Deserialize, Serialize};
 
 use crate::{agent::Agent, reconcile::discard_kept_files, settings::Settings, values::MirrorPool};

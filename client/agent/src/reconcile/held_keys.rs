@@ -9,11 +9,11 @@ use holdfast_client::{
     certificates::{
         CertificateChain, CertificateName, CertificatePart, KeyedCertificate, keystore,
     },
-    default_instance, guarded_fs,
-    last_good::{HeldKey, HeldKeys, KeyMarks},
+    default_instance,
+    internal::{HeldKey, HeldKeys, KeyMarks},
 };
 use holdfast_model::{lost_key::KeyId, report::ItemKind};
-use holdfast_os::{Access, Owner};
+use holdfast_os::{Access, Owner, guarded_fs};
 
 use super::Context;
 use crate::{

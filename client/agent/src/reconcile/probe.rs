@@ -6,10 +6,8 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use holdfast_client::{
-    certificates::{CertificateChain, CertificateFile},
-    guarded_fs,
-};
+use holdfast_client::certificates::{CertificateChain, CertificateFile};
+use holdfast_os::guarded_fs;
 use holdfast_pki::Usage;
 use parking_lot::Mutex;
 use rustls::{

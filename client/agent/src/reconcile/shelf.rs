@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use holdfast_client::last_good::LastGood;
+use holdfast_client::internal::LastGood;
 use holdfast_plan::set::{Digest, Event, SLOTS, Slot, Stored};
 
 use super::{

@@ -11,8 +11,8 @@ use holdfast_client::{
         CertificateChain, CertificateError, CertificateFile, CertificateName, CertificatePart,
         KeyedCertificate, keystore,
     },
-    guarded_fs,
 };
+use holdfast_os::guarded_fs;
 use zeroize::Zeroizing;
 
 use self::versions::Versions;

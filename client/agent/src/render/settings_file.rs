@@ -3,6 +3,7 @@
 use holdfast_client::{
     Value,
     formats::{self, FileWarning, SettingsFile, WarningReason},
+    internal::origin,
 };
 use zeroize::Zeroizing;
 
@@ -52,7 +53,7 @@ pub(super) fn write<'a>(
     file.prefix = prefix.to_owned();
     file.registry_root.clone_from(&settings.root);
     if let Some(origin) = reader.values.origin(prefix, format) {
-        formats::origin::apply(&origin, &mut file);
+        origin::apply(&origin, &mut file);
     }
     let written = file
         .write(&entries.0)

@@ -3,7 +3,7 @@
 use std::{future::pending, sync::Arc, time::Duration};
 
 use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
-use holdfast_client::{Transaction, services::ServiceError};
+use holdfast_client::{Transaction, internal::services::ServiceError};
 use holdfast_guard::{Cause, Guarded, Report};
 use holdfast_model::service::{self as record, Service, Step};
 use holdfast_plan::service::{Effect, Event, Observation, Process, Stop};

@@ -6,9 +6,8 @@ use std::{
     time::Duration,
 };
 
-use holdfast_client::guarded_fs;
 use holdfast_model::service::{Maintenance, ServiceName};
-use holdfast_os::{modes, replace_file};
+use holdfast_os::{guarded_fs, modes, replace_file};
 use serde::{Deserialize, Serialize};
 use tokio::{sync::watch, task::spawn_blocking, time::sleep};
 

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use holdfast_client::{
     Value,
-    forward::{Forwarding, to_wire},
+    internal::forward::{Forwarding, to_wire},
 };
 use holdfast_model::layer::{Selector, split_name};
 use holdfast_proto::{

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdfast_client::forward::{Forwarding, NotForwarded};
+use holdfast_client::internal::forward::{Forwarding, NotForwarded};
 use holdfast_proto::{Key, KeyRange, reason::Reason, v1};
 use http::uri::PathAndQuery;
 use prost::Message as _;

@@ -14,8 +14,10 @@ use std::{
 };
 
 use futures::Stream;
-use holdfast_client::guarded_fs;
-use holdfast_os::modes::{create_public_parents, set_mode};
+use holdfast_os::{
+    guarded_fs,
+    modes::{create_public_parents, set_mode},
+};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::{UnixListener, UnixStream},

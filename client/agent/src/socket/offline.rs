@@ -5,7 +5,7 @@
 //! 2. The caller was authorized before.
 
 use bytes::Bytes;
-use holdfast_client::{Entry, Mirror, MirrorView, forward::to_wire};
+use holdfast_client::{Entry, Mirror, MirrorView, internal::forward::to_wire};
 use holdfast_proto::{KeyRange, reason::Reason, v1};
 use prost::Message as _;
 use tonic::Status;

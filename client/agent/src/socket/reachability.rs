@@ -8,7 +8,7 @@ use std::{
 use bytes::Bytes;
 use holdfast_client::{
     Client,
-    forward::{Forwarding, NotForwarded},
+    internal::forward::{Forwarding, NotForwarded},
 };
 use http::uri::PathAndQuery;
 use parking_lot::Mutex;

@@ -9,7 +9,7 @@ use std::{
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
-use holdfast_client::forward::{BytesCodec, Forwarding, NotForwarded};
+use holdfast_client::internal::forward::{BytesCodec, Forwarding, NotForwarded};
 use holdfast_proto::{
     limits,
     reason::Reason,

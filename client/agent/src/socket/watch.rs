@@ -8,7 +8,7 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use holdfast_client::{
     EventKind, Reason, Revision, Watch, WatchError, WatchEvent, WatchItem, WatchOptions,
-    forward::to_wire,
+    internal::forward::to_wire,
 };
 use holdfast_proto::{
     KeyRange,

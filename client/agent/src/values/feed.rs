@@ -6,7 +6,7 @@ use futures::future;
 use holdfast_client::{
     Entry, Mirror, MirrorChanges, MirrorView, Origin, Place, ReadError,
     certificates::{CertificateName, CertificatePart},
-    last_good::{LastGood, SavedState},
+    internal::{LastGood, SavedState},
 };
 
 use super::{

@@ -16,7 +16,7 @@ use holdfast_client::{
     CacheError, Client, Entry, FleetEntry, HistoryOptions, KeptMirror, KeptMirrorError, Key,
     Mirror, MirrorOptions, MirrorReveal, MirroredSecret, ReadError, StartPolicy,
     certificates::CertificateName,
-    last_good::{HeldKeys, LastGood, SavedState},
+    internal::{HeldKeys, LastGood, SavedState},
 };
 use holdfast_os::modes;
 use parking_lot::Mutex;

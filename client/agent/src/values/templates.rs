@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, io, path::Path};
 
-use holdfast_client::guarded_fs;
+use holdfast_os::guarded_fs;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 

@@ -11,8 +11,7 @@ use std::{
     sync::Arc,
 };
 
-use holdfast_client::guarded_fs;
-use holdfast_os::{modes, replace_file};
+use holdfast_os::{guarded_fs, modes, replace_file};
 use parking_lot::Mutex;
 use zeroize::Zeroizing;
 

@@ -6,8 +6,8 @@ use std::{
     path::Path,
 };
 
-use holdfast_client::{guarded_fs, transit::TransitName};
-use holdfast_os::{Owner, Replacement, is_private_to, modes};
+use holdfast_client::transit::TransitName;
+use holdfast_os::{Owner, Replacement, guarded_fs, is_private_to, modes};
 use zeroize::Zeroizing;
 
 use super::logins::Logins;

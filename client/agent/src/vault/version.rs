@@ -7,8 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use holdfast_client::guarded_fs;
-use holdfast_os::{modes, replace_file};
+use holdfast_os::{guarded_fs, modes, replace_file};
 use holdfast_proto::{folder_versions::FolderVersions, v1};
 use prost::Message as _;
 use tokio::sync::watch;

@@ -15,12 +15,11 @@ use std::{
 use holdfast_client::{
     Secret,
     certificates::{CertificateChain, CertificateFile, KeyedCertificate, keystore},
-    guarded_fs,
 };
 use holdfast_os::{
     Directory, Owner,
     certificate_store::{self, NewKey, Store, thumbprint},
-    replace_file,
+    guarded_fs, replace_file,
 };
 use pkcs8::{ObjectIdentifier, PrivateKeyInfoRef};
 

@@ -8,8 +8,10 @@ use std::{
 };
 
 use holdfast_app::{AppName, Attachment, places};
-use holdfast_client::{guarded_fs, identity::Enrolment};
-use holdfast_os::{Access, Directory, Owner, own_service, replace_file, services::Service};
+use holdfast_client::identity::Enrolment;
+use holdfast_os::{
+    Access, Directory, Owner, guarded_fs, own_service, replace_file, services::Service,
+};
 use zeroize::Zeroizing;
 
 use super::event_log::SOURCE;

@@ -85,7 +85,7 @@ impl Request {
     }
 
     pub(super) fn key(&self) -> Result<Key, CommandError> {
-        Key::copied(self.bytes("key")).map_err(|error| CommandError::usage(error.to_string()))
+        Key::new(self.bytes("key")).map_err(|error| CommandError::usage(error.to_string()))
     }
 
     /// A link that repeats some fields of this request.

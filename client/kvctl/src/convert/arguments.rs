@@ -3,7 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use clap::Arg;
-use holdfast_client::{Consistency, Expected, Key, Revision, guarded_fs};
+use holdfast_client::{Consistency, Expected, Key, Revision};
+use holdfast_os::guarded_fs;
 
 use crate::error::CommandError;
 

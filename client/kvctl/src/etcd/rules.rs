@@ -101,14 +101,14 @@ fn storable_key(pair: &KeyValue) -> Result<Key, String> {
     {
         return Err(format!("Holdfast keeps its own data below {prefix}"));
     }
-    Key::copied(&pair.key).map_err(|error| error.to_string())
+    Key::new(&pair.key).map_err(|error| error.to_string())
 }
 
 /// A key of etcd for messages: escaped, and shortened if it is long.
 pub(super) fn key_name(key: &[u8]) -> String {
     let (shown, rest) = key.split_at(key.len().min(MAX_SHOWN_BYTES));
     let ellipsis = if rest.is_empty() { "" } else { "…" };
-    Key::copied(shown).map_or(String::new(), |shown| format!("{shown}{ellipsis}"))
+    Key::new(shown).map_or(String::new(), |shown| format!("{shown}{ellipsis}"))
 }
 
 /// The error for keys that cannot be copied.

@@ -109,7 +109,7 @@ fn take_plaintext(put: &mut v1::PutOperation) -> Result<SecretBytes, Status> {
 /// The type of the secret or parameter that is replaced. `None` also if that does not open, because a new secret must be able to
 /// replace it.
 fn inherited_type(keys: &Keys, state: &State, key: &Key, plaintext: &[u8]) -> Option<SecretType> {
-    let key = Key::copied(secret::final_key(key.as_bytes())).ok()?;
+    let key = Key::new(secret::final_key(key.as_bytes())).ok()?;
     let kind = state.get(key.as_bytes())?.value.kind();
     if kind == ValueKind::Sealed {
         let present = envelopes::open_current(keys, state, &key).ok()??;

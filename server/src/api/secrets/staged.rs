@@ -94,7 +94,7 @@ fn next_copy(state: &State, key: &Key, version: Option<Revision>) -> Option<Vers
     prefixes.iter().find_map(|prefix| {
         // The search starts after a version, so at a key just before the prefix.
         let start = VersionId {
-            key: Key::copied(prefix.split_last()?.1).ok()?,
+            key: Key::new(prefix.split_last()?.1).ok()?,
             revision: Revision::after(None),
         };
         let readable = state.wraps_after(Some(&start)).map(|(id, _)| id);

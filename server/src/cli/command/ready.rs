@@ -3,7 +3,7 @@
 use std::{error::Error, path::PathBuf};
 
 use clap::Args;
-use holdfast_client::local_node;
+use holdfast_client::internal::local_node;
 
 use crate::cli::service_dir;
 

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use holdfast_client::local_node::{self, Answer};
+use holdfast_client::internal::local_node::{self, Answer};
 use nix::unistd::Uid;
 
 /// Fails unless this process can start a unit that runs the node in `dir`. Changes nothing.

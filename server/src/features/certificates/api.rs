@@ -167,7 +167,7 @@ impl CertificatesService {
             let default_usages = template::default_usages(state, &name, &template);
             Ok::<_, Status>((template, default_usages))
         })?;
-        write.is_issued = template.settings.renews_automatically();
+        write.is_issued = template.renews_automatically();
         write.only_new = request.only_new;
         if let Some(usages) = default_usages {
             template.profile.usages = usages;

@@ -8,7 +8,7 @@
 use holdfast_core::State;
 use holdfast_kernel::status::Reason;
 use holdfast_model::certificate::{
-    CertificateName, CertificatePart as Part, Template, approval_key,
+    CertificateName, CertificatePart as Part, CertificateSettings, approval_key,
 };
 use holdfast_proto::{Key, Value};
 use tonic::Status;
@@ -16,8 +16,8 @@ use tonic::Status;
 use super::{change::Change, stored};
 
 /// The settings, if they are as they were approved.
-pub(crate) fn template(state: &State, name: &CertificateName) -> Option<Template> {
-    is_approved(state, name, Part::Settings).then(|| stored::template(state, name))?
+pub(crate) fn template(state: &State, name: &CertificateName) -> Option<CertificateSettings> {
+    is_approved(state, name, Part::Settings).then(|| stored::settings(state, name))?
 }
 
 /// Refuses settings or a signing request that were written without the right to issue.
@@ -54,6 +54,6 @@ fn is_approved(state: &State, name: &CertificateName, part: Part) -> bool {
 }
 
 /// Approves the settings that the same change writes.
-pub(crate) fn grant(change: &mut Change, name: &CertificateName, template: &Template) {
+pub(crate) fn grant(change: &mut Change, name: &CertificateName, template: &CertificateSettings) {
     change.put(approval_key(name), Value::Json(template.to_json()));
 }

@@ -10,7 +10,8 @@ use std::{sync::Arc, time::SystemTime};
 use holdfast_core::State;
 use holdfast_disk::Store;
 use holdfast_model::certificate::{
-    CertificateName, CertificatePart as Part, CertificatePurpose as Purpose, Template, service_ca,
+    CertificateName, CertificatePart as Part, CertificatePurpose as Purpose, CertificateSettings,
+    service_ca,
 };
 use holdfast_pki::{CertificateChain, KeyedCertificate, PrivateKey};
 use holdfast_proto::{Key, Value};
@@ -71,7 +72,7 @@ impl Planner<'_> {
     /// Lets the next version replace the one in use. `None` if there is none.
     pub(crate) fn activate(&self, name: &CertificateName) -> Result<Option<Change>, Status> {
         let next = self.pair(&name.next(Part::Certificate))?;
-        let (Some(template), Some(next)) = (stored::template(self.state, name), next) else {
+        let (Some(template), Some(next)) = (stored::settings(self.state, name), next) else {
             return Ok(None);
         };
         let mut change = Change::new(self.state, name);
@@ -88,10 +89,10 @@ impl Planner<'_> {
         &self,
         name: &CertificateName,
         certificate: &KeyedCertificate,
-        template: &Template,
+        template: &CertificateSettings,
     ) -> Result<Change, Status> {
         let mut change = Change::new(self.state, name);
-        if template.settings.purpose == Purpose::Encryption
+        if template.purpose == Purpose::Encryption
             && activation::must_wait(self.state, name, certificate.chain(), self.now)
         {
             self.keep(
@@ -126,10 +127,10 @@ impl Planner<'_> {
         change: &mut Change,
         name: &CertificateName,
         certificate: &KeyedCertificate,
-        template: &Template,
+        template: &CertificateSettings,
     ) -> Result<(), Status> {
         let purposes = [
-            Some(template.settings.purpose),
+            Some(template.purpose),
             stored::settings(self.state, name).map(|it| it.purpose),
         ];
         // An earlier service CA may still have to revoke what it has signed.
@@ -139,7 +140,7 @@ impl Planner<'_> {
         }
         put_pair(change, name.key(Part::Certificate), certificate);
         change.put(name.key(Part::Settings), Value::Json(template.to_json()));
-        if template.settings.purpose == Purpose::Ca {
+        if template.purpose == Purpose::Ca {
             self.trust(change, name, certificate.chain(), certificate)?;
         }
         for part in [Part::Certificate, Part::Key] {

@@ -8,7 +8,7 @@ use holdfast_kernel::{
     status::invalid,
 };
 use holdfast_model::certificate::{
-    self, CertificateName, CertificatePart, CertificatePurpose, CertificateSettings, Template,
+    self, CertificateName, CertificatePart, CertificatePurpose, CertificateSettings,
 };
 use holdfast_pki::{
     CertificateChain, CertificateError, CertificateFile, PrivateKey, RevocationList,
@@ -26,11 +26,6 @@ pub(crate) fn settings(state: &State, name: &CertificateName) -> Option<Certific
 
 pub(crate) fn is_for_encryption(state: &State, name: &CertificateName) -> bool {
     settings(state, name).is_some_and(|it| it.purpose == CertificatePurpose::Encryption)
-}
-
-/// The settings with the options of later releases.
-pub(crate) fn template(state: &State, name: &CertificateName) -> Option<Template> {
-    Template::from_json(&text(state, &name.key(CertificatePart::Settings))?).ok()
 }
 
 /// The certificate with its chain. `None` if there is none yet, or if someone replaced it by something else.

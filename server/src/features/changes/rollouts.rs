@@ -104,8 +104,8 @@ fn check_start(
         Rollout::PREFIX,
         rollout.prefix.trim_end_matches('/')
     );
-    let shorter = (Rollout::PREFIX.len()..folder.len())
-        .flat_map(|end| Key::copied(&folder.as_bytes()[..end]));
+    let shorter =
+        (Rollout::PREFIX.len()..folder.len()).flat_map(|end| Key::new(&folder.as_bytes()[..end]));
     for key in shorter.chain(holdfast_model::rollout::record_key("")) {
         review.rely_on(KeyRange::single(&key));
     }

@@ -58,7 +58,7 @@ fn check_marker(review: &mut Review<'_>, marker: &Key) -> Result<(), Failure> {
     let Some(secret) = marker.as_bytes().strip_suffix(REVEALED.as_bytes()) else {
         return Ok(());
     };
-    let secret = Key::copied(secret).map_err(|why| broken(marker)(why.into()))?;
+    let secret = Key::new(secret).map_err(|why| broken(marker)(why.into()))?;
     review.rely_on(KeyRange::single(&secret));
     let is_kept = match review.after.get(marker.as_bytes()) {
         Some(entry) => entry.meta.lease.is_none() && entry.value.kind() != ValueKind::Sealed,

@@ -99,7 +99,7 @@ async fn only_an_unverified_key_is_replaced_and_the_right_is_granted_once() {
             Holder::Member(..) => panic!("no recovery key"),
         }
     };
-    // What a program leaves that is killed inside `create_recovery`.
+    // What a program leaves that is killed between registering a recovery key and verifying it.
     let lost = key_of(SECRET);
     let unverified = NewRecovery {
         set: lost.set().as_bytes().to_vec().into(),

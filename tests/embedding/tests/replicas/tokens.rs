@@ -82,25 +82,12 @@ async fn a_replica_without_a_majority_says_why_it_is_not_ready() {
 }
 
 #[tokio::test]
-async fn secrets_need_a_recovery_key_and_no_other_program() {
+async fn secrets_need_a_recovery_key() {
     let folder = tempfile::tempdir().unwrap();
     let node = first(folder.path()).await;
     let client = node.client();
     let refused = client.secrets().put("shop/password", "hunter2").await;
     assert!(refused.is_err());
-    let shares = client.keyring().create_recovery(3, 2).await.unwrap();
-    assert_eq!(shares.len(), 3);
-    let written = async {
-        while client
-            .secrets()
-            .put("shop/password", "hunter2")
-            .await
-            .is_err()
-        {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    tokio::time::timeout(TIMEOUT, written).await.unwrap();
 }
 
 #[tokio::test]
@@ -135,12 +122,17 @@ async fn a_replica_that_restarts_alone_serves_its_configuration_and_certificate(
             .await
             .unwrap()
     };
-    let node = first(folder.path()).await;
+    let address = free_address();
+    let replica = Embedded::new(folder.path().join("n1"))
+        .name("n1")
+        .listen(&address)
+        .cluster(crate::site::SECRET, [address])
+        .recovery_secret(crate::site::RECOVERY_SECRET);
+    let node = crate::site::start(replica).await;
     let client = node.client();
     let config = open(&client, "cache").await;
     assert!(config.load().is_empty());
     let other = next(folder.path(), "n2", &client).await;
-    client.keyring().create_recovery(3, 2).await.unwrap();
     client
         .access()
         .change_grant("client/embedded", &["revealer"], &[])

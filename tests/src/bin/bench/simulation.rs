@@ -8,7 +8,7 @@ use futures::{StreamExt as _, TryStreamExt as _, future::join_all, stream};
 use holdfast_client::{
     Capability, Client, ClientKey, ClientOptions, Key, Report, Reporter, Secret, Subject,
     identity::{Enrolment, EnrolmentError},
-    jittered,
+    internal::jittered,
 };
 use holdfast_proto::{Backoff, v1};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -117,7 +117,7 @@ impl Machine {
             host: self.name.clone(),
             ..v1::EscrowCheckInRequest::default()
         };
-        let response = self.client.escrow().check_in(&self.name, &request).await?;
+        let response = self.client.escrow().check_in(&request).await?;
         Ok(response.header.unwrap_or_default().revision)
     }
 

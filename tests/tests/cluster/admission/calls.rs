@@ -225,7 +225,7 @@ async fn create_records(cluster: &Cluster, admin: &User) -> Agent {
         host: "pc".to_owned(),
         ..EscrowCheckInRequest::default()
     };
-    machine.escrow().check_in("pc", &request).await.unwrap();
+    machine.escrow().check_in(&request).await.unwrap();
     machine
         .escrow()
         .deposit(&"escrow/pc/disk/1".parse().unwrap(), "key".into())

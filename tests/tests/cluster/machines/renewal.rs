@@ -7,8 +7,8 @@ use std::{
 };
 
 use holdfast_client::{
-    Client, ClientKey, ClientOptions, Context, MemberFile, Report, Subject, WatchOptions,
-    identity::Renewal,
+    Client, ClientKey, ClientOptions, Context, Report, Subject, WatchOptions, identity::Renewal,
+    internal::MemberFile,
 };
 use holdfast_tests::{
     harness::{Cluster, wait},

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use holdfast_client::{Context, local_node};
+use holdfast_client::{Context, internal::local_node};
 use holdfast_tests::harness::{
     Folder, Process, binaries, ports,
     program::{self, ProgramOutput},

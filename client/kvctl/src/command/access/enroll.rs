@@ -2,7 +2,8 @@
 
 use std::{fs, path::PathBuf};
 
-use holdfast_client::{guarded_fs, identity::Enrolment};
+use holdfast_client::identity::Enrolment;
+use holdfast_os::guarded_fs;
 use serde_json::json;
 
 use crate::{

@@ -7,8 +7,7 @@ use std::{
 };
 
 use holdfast_app::{Attachment, Definition, KeyReader};
-use holdfast_client::guarded_fs;
-use holdfast_os::{modes, replace_file};
+use holdfast_os::{guarded_fs, modes, replace_file};
 
 use crate::{command::kv::edit::file_error, error::CommandError};
 

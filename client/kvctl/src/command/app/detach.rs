@@ -3,12 +3,13 @@
 use std::time::{Duration, Instant};
 
 use holdfast_app::{App, AppName, Attachment};
-use holdfast_client::{Context, ForgetOptions, KeyRange, Operation, Transaction, guarded_fs};
+use holdfast_client::{Context, ForgetOptions, KeyRange, Operation, Transaction};
 use holdfast_model::{
     finding::AGENTS,
     rollout,
     service::{Activity, Event, Service, ServiceName},
 };
+use holdfast_os::guarded_fs;
 use serde_json::json;
 
 use super::{

@@ -6,7 +6,7 @@ use std::{
 };
 
 use holdfast_app::{AppName, Definition, is_socket};
-use holdfast_client::guarded_fs;
+use holdfast_os::guarded_fs;
 
 use super::systemd::{Unit, systemctl, waits_for};
 use crate::{command::kv::edit::file_error, error::CommandError};

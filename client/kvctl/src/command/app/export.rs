@@ -3,7 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use holdfast_app::{AppError, Manifest, Owners, Scope, install};
-use holdfast_client::{Revision, guarded_fs};
+use holdfast_client::Revision;
+use holdfast_os::guarded_fs;
 use serde_json::json;
 
 use super::{Named, attach::report};

@@ -7,7 +7,7 @@ use std::{
 };
 
 use holdfast_app::{AppName, Attachment, Definition, KeyReader, Launch, is_socket};
-use holdfast_client::guarded_fs;
+use holdfast_os::guarded_fs;
 
 pub(super) use super::inspection::{inspect, resolve_aliases};
 use super::{

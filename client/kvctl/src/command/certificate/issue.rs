@@ -2,12 +2,10 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use holdfast_client::{
-    certificates::{
-        CertificateName, CertificateProfile, CertificatePurpose, IssueCertificate, KeyAlgorithm,
-    },
-    guarded_fs,
+use holdfast_client::certificates::{
+    CertificateName, CertificateProfile, CertificatePurpose, IssueCertificate, KeyAlgorithm,
 };
+use holdfast_os::guarded_fs;
 
 use super::{parse_name, written};
 use crate::{

@@ -5,9 +5,9 @@ use std::{collections::BTreeMap, path::PathBuf};
 use holdfast_client::{
     Client, Entry, KeyRange, RangeOptions, Revision, Value,
     formats::{Dialect, FileFormat, Format, SettingsFile, import_prefix},
-    guarded_fs,
 };
 use holdfast_model::layer::{Layer, Selector, describes_import, drop_outdated_marks, split_name};
+use holdfast_os::guarded_fs;
 
 use super::import::{
     origin::Origins,

@@ -4,8 +4,9 @@ use std::{io::Read as _, path::PathBuf};
 
 use holdfast_client::{
     Capability, Client, Key, KeyRange, PutOptions, ReadError, Reason, Value, ValueKind, WriteError,
-    formats, guarded_fs,
+    formats,
 };
+use holdfast_os::guarded_fs;
 use serde_json::json;
 
 use crate::{

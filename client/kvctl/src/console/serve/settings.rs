@@ -8,7 +8,8 @@ use std::{
 };
 
 use axum::http::Uri;
-use holdfast_client::{certificates::CertificateName, guarded_fs};
+use holdfast_client::certificates::CertificateName;
+use holdfast_os::guarded_fs;
 use serde::{Deserialize, Deserializer, de::Error as _};
 
 use crate::{convert::duration, error::CommandError};

@@ -15,7 +15,7 @@ use crate::{
 
 /// A key or a part of one, with invisible characters escaped.
 pub(in crate::console) fn name(bytes: &[u8]) -> String {
-    Key::copied(bytes).map_or_else(|_| "(no name)".to_owned(), |key| escape(&key.to_string()))
+    Key::new(bytes).map_or_else(|_| "(no name)".to_owned(), |key| escape(&key.to_string()))
 }
 
 /// The beginning of a value, on one line.

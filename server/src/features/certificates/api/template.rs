@@ -4,7 +4,7 @@ use holdfast_core::State;
 use holdfast_kernel::status::invalid;
 use holdfast_model::certificate::{
     CertificateName, CertificatePurpose as Purpose, CertificateSettings,
-    CertificateSource as Source, KeyAlgorithm, Template, service_ca,
+    CertificateSource as Source, KeyAlgorithm, service_ca,
 };
 use holdfast_pki::CertificateError;
 use holdfast_proto::v1;
@@ -17,18 +17,18 @@ pub(super) fn requested(
     name: &CertificateName,
     request: &v1::CertificateIssueRequest,
     source: Source,
-) -> Result<Template, Status> {
+) -> Result<CertificateSettings, Status> {
     let (present, approved) = (
-        stored::template(state, name),
+        stored::settings(state, name),
         approval::template(state, name),
     );
     let issuer = match &request.issuer[..] {
         _ if source != Source::Request || request.without_issuer => None,
-        "" => approved.as_ref().and_then(|it| it.settings.issuer.clone()),
+        "" => approved.as_ref().and_then(|it| it.issuer.clone()),
         issuer => Some(issuer.to_owned()),
     };
     let purpose = parse(&request.purpose)?;
-    let purpose = match purpose.or(present.as_ref().map(|it| it.settings.purpose)) {
+    let purpose = match purpose.or(present.as_ref().map(|it| it.purpose)) {
         _ if *name == service_ca() && purpose.is_none_or(|it| it == Purpose::Ca) => Purpose::Ca,
         _ if *name == service_ca() => return Err(reserved_for_ca(name)),
         Some(Purpose::Ca) => {
@@ -44,11 +44,8 @@ pub(super) fn requested(
     } else {
         present
     };
-    let is_first = before
-        .as_ref()
-        .is_none_or(|it| it.settings.source == Source::Import);
-    let mut template = before.unwrap_or_else(|| Template::new(purpose, source));
-    let Template { settings, profile } = &mut template;
+    let is_first = before.as_ref().is_none_or(|it| it.source == Source::Import);
+    let mut settings = before.unwrap_or_else(|| CertificateSettings::new(purpose, source));
     (settings.purpose, settings.source, settings.issuer) = (purpose, source, issuer);
     settings.algorithm = match parse(&request.algorithm)? {
         Some(algorithm) => algorithm,
@@ -68,7 +65,7 @@ pub(super) fn requested(
     };
     for (given, kept) in [
         (&request.names, &mut settings.names),
-        (&request.usages, &mut profile.usages),
+        (&request.usages, &mut settings.profile.usages),
     ] {
         if !given.is_empty() {
             kept.clone_from(given);
@@ -79,14 +76,14 @@ pub(super) fn requested(
         name.truncate(name.strip_suffix('.').unwrap_or(name).len());
     }
     if !request.subject.is_empty() {
-        profile.subject.clone_from(&request.subject);
+        settings.profile.subject.clone_from(&request.subject);
     }
     if settings.names.is_empty() && purpose == Purpose::Tls {
         return Err(invalid(
             "a certificate for TLS needs the names that clients connect to; add a host name or an address (--dns or --ip of `kvctl`)",
         ));
     }
-    Ok(template)
+    Ok(settings)
 }
 
 /// The usages for an encryption certificate that is issued for the first time, unless it has others. PowerShell requires
@@ -94,14 +91,14 @@ pub(super) fn requested(
 pub(super) fn default_usages(
     state: &State,
     name: &CertificateName,
-    template: &Template,
+    template: &CertificateSettings,
 ) -> Option<Vec<String>> {
     let is_issued_for_encryption = |settings: &CertificateSettings| {
         settings.purpose == Purpose::Encryption && settings.source == Source::Issue
     };
     let is_renewal =
-        approval::template(state, name).is_some_and(|it| is_issued_for_encryption(&it.settings));
-    let is_first = is_issued_for_encryption(&template.settings) && !is_renewal;
+        approval::template(state, name).is_some_and(|it| is_issued_for_encryption(&it));
+    let is_first = is_issued_for_encryption(template) && !is_renewal;
     (is_first && template.profile.usages.is_empty())
         .then(|| ["document-encryption", "email"].map(str::to_owned).into())
 }

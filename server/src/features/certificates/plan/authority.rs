@@ -2,8 +2,8 @@
 
 use holdfast_kernel::status::{Reason, invalid};
 use holdfast_model::certificate::{
-    CertificateName, CertificatePart as Part, CertificatePurpose as Purpose,
-    CertificateSource as Source, SERVICE_CA, Template, service_ca,
+    CertificateName, CertificatePart as Part, CertificatePurpose as Purpose, CertificateSettings,
+    CertificateSource as Source, SERVICE_CA, service_ca,
 };
 use holdfast_pki::{
     CertificateChain, CertificateError, CertificateFile, KeyedCertificate, RevocationList,
@@ -59,7 +59,7 @@ impl Planner<'_> {
                 change,
                 &name,
                 ca,
-                &Template::new(Purpose::Ca, Source::Issue),
+                &CertificateSettings::new(Purpose::Ca, Source::Issue),
             );
         }
         // Earlier releases wrote no list.
@@ -80,7 +80,7 @@ impl Planner<'_> {
             _ => self.replace(
                 &service_ca(),
                 &self.new_ca()?,
-                &Template::new(Purpose::Ca, Source::Issue),
+                &CertificateSettings::new(Purpose::Ca, Source::Issue),
             ),
         }
     }
@@ -144,7 +144,7 @@ impl Planner<'_> {
         if settings.is_none() {
             change.put(
                 name.key(Part::Settings),
-                Value::Json(Template::new(Purpose::Ca, Source::Import).to_json()),
+                Value::Json(CertificateSettings::new(Purpose::Ca, Source::Import).to_json()),
             );
         }
         Ok(change)

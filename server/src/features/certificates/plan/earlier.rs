@@ -2,8 +2,8 @@
 
 use holdfast_kernel::status::{Reason, invalid};
 use holdfast_model::certificate::{
-    CertificateName, CertificatePart as Part, CertificatePurpose as Purpose,
-    CertificateSource as Source, Template, approval_key, service_ca,
+    CertificateName, CertificatePart as Part, CertificatePurpose as Purpose, CertificateSettings,
+    CertificateSource as Source, approval_key, service_ca,
 };
 use holdfast_pki::{CertificateChain, KeyedCertificate, Revoked};
 use holdfast_proto::Revision;
@@ -32,14 +32,14 @@ impl Planner<'_> {
         selection: Option<&Selection>,
         reuses_retired: bool,
     ) -> Result<Change, Status> {
-        let present = stored::template(self.state, name).ok_or_else(|| missing(name))?;
-        if present.settings.purpose == Purpose::Ca
+        let present = stored::settings(self.state, name).ok_or_else(|| missing(name))?;
+        if present.purpose == Purpose::Ca
             && let Some(trusted) = self.earlier_trust(name, selection)?
         {
             return self.import_trusted(name, trusted.as_bytes());
         }
         // While a new version waits, the one before it is still in use.
-        let is_waiting = present.settings.purpose == Purpose::Encryption
+        let is_waiting = present.purpose == Purpose::Encryption
             && stored::chain_in(self.state, &name.next(Part::Certificate)).is_some();
         let found = match selection {
             Some(_) => self.versions(name, selection)?.into_iter().next(),
@@ -72,17 +72,16 @@ impl Planner<'_> {
             (None, Some(written)) => self.history().private_key(&name.key(Part::Key), written)?,
             (kept, _) => kept,
         };
+        let template = then(name.key(Part::Settings))?
+            .and_then(|json| CertificateSettings::from_json(&json).ok());
         let template =
-            then(name.key(Part::Settings))?.and_then(|json| Template::from_json(&json).ok());
-        let template = template.filter(|it| {
-            [present.settings.purpose, Purpose::Encryption].contains(&it.settings.purpose)
-        });
+            template.filter(|it| [present.purpose, Purpose::Encryption].contains(&it.purpose));
         let was_approved = template.is_some() && then(approval_key(name))?.is_some();
         let template = template.unwrap_or(present);
         chain.check(self.now).map_err(invalid)?;
         let certificate =
             KeyedCertificate::new(chain, key.ok_or_else(|| unknown(name))?).map_err(invalid)?;
-        let encrypts = template.settings.purpose == Purpose::Encryption;
+        let encrypts = template.purpose == Purpose::Encryption;
         let revival = self.check_revival(name, certificate.chain(), encrypts, reuses_retired)?;
         let mut change = self.replace(name, &certificate, &template)?;
         change.warnings.extend(revival);
@@ -201,9 +200,8 @@ impl Planner<'_> {
             .filter_map(|place| stored::chain_in(self.state, place))
             .any(|chain| is_revoked(&chain))
         {
-            let template = approval::template(self.state, name).filter(|it| {
-                it.settings.source == Source::Issue && it.settings.purpose != Purpose::Ca
-            });
+            let template = approval::template(self.state, name)
+                .filter(|it| it.source == Source::Issue && it.purpose != Purpose::Ca);
             match template.map(|template| self.issue(name, &template)) {
                 Some(Ok(replacement)) => change = replacement,
                 _ => change.warnings.push(format!("the revoked version stays in use; replace it with `kvctl certificate issue {name} --dns HOST`")),

@@ -3,7 +3,7 @@
 use holdfast_kernel::status::invalid;
 use holdfast_model::certificate::{
     CertificateName, CertificatePart as Part, CertificatePurpose as Purpose, CertificateSettings,
-    CertificateSource as Source, Template,
+    CertificateSource as Source,
 };
 use holdfast_pki::{
     CertificateChain, CertificateError, CertificateFile, EncryptionProblem, KeyUri,
@@ -30,24 +30,24 @@ impl Planner<'_> {
         let key = key.map_or_else(|| self.known_key(name, &file), stored::parse_key)?;
         let chain =
             CertificateChain::new(file.certificates, Some(key.public_key())).map_err(invalid)?;
-        let mut template = stored::template(self.state, name)
-            .unwrap_or_else(|| Template::new(Purpose::Tls, Source::Import));
-        let was_encryption = template.settings.purpose == Purpose::Encryption;
-        if has_key || template.settings.source != Source::Request {
+        let mut template = stored::settings(self.state, name)
+            .unwrap_or_else(|| CertificateSettings::new(Purpose::Tls, Source::Import));
+        let was_encryption = template.purpose == Purpose::Encryption;
+        if has_key || template.source != Source::Request {
             // Another certificate may have been stored while the request was at the CA.
             let is_answer = self.is_requested(name, &key)?;
             let requested = self
                 .requested(name)?
-                .filter(|it| is_answer && it.settings.purpose == template.settings.purpose);
+                .filter(|it| is_answer && it.purpose == template.purpose);
             template = requested.unwrap_or(template);
-            (template.settings.source, template.settings.names) = if is_answer {
+            (template.source, template.names) = if is_answer {
                 (Source::Request, chain.info().names.clone())
             } else {
                 (Source::Import, Vec::new())
             };
-            template.settings.issuer = None;
+            template.issuer = None;
         }
-        let settings = &mut template.settings;
+        let settings = &mut template;
         let present = stored::chain(self.state, name);
         if settings.purpose == Purpose::Tls && present.iter().chain([&chain]).all(only_encrypts) {
             settings.purpose = Purpose::Encryption;
@@ -99,14 +99,14 @@ impl Planner<'_> {
     }
 
     /// The settings with which the pending request was made.
-    fn requested(&self, name: &CertificateName) -> Result<Option<Template>, Status> {
+    fn requested(&self, name: &CertificateName) -> Result<Option<CertificateSettings>, Status> {
         let Some(written) =
             Revision::new(stored::revision(self.state, &name.key(Part::RequestKey)))
         else {
             return Ok(None);
         };
         let json = self.history().text(&name.key(Part::Settings), written)?;
-        Ok(json.and_then(|json| Template::from_json(&json).ok()))
+        Ok(json.and_then(|json| CertificateSettings::from_json(&json).ok()))
     }
 
     /// Stores what an issuer's command has printed. It must end the request, or the command would run again and again.
@@ -146,16 +146,17 @@ impl Planner<'_> {
         key: &KeyUri,
     ) -> Result<Change, Status> {
         let before = stored::settings(self.state, name).map(|it| it.purpose);
-        let template = Template::new(purpose.or(before).unwrap_or_default(), Source::Import);
-        if ![Purpose::Tls, Purpose::Signing].contains(&template.settings.purpose) {
+        let template =
+            CertificateSettings::new(purpose.or(before).unwrap_or_default(), Source::Import);
+        if ![Purpose::Tls, Purpose::Signing].contains(&template.purpose) {
             return Err(invalid(
                 "keys in a security module are supported for tls and signing only; import the private key",
             ));
         }
         let file = CertificateFile::read(certificate, None).map_err(invalid)?;
         let chain = CertificateChain::new(file.certificates, None).map_err(invalid)?;
-        let (chain, warnings) = self.examine(name, chain, &template.settings)?;
-        if template.settings.purpose == Purpose::Tls {
+        let (chain, warnings) = self.examine(name, chain, &template)?;
+        if template.purpose == Purpose::Tls {
             chain.check_key_type().map_err(invalid)?;
         }
         let mut change = Change::new(self.state, name);
@@ -173,7 +174,7 @@ impl Planner<'_> {
         &self,
         name: &CertificateName,
         expired: &KeyedCertificate,
-        template: &Template,
+        template: &CertificateSettings,
         was_encryption: bool,
     ) -> Result<Change, Status> {
         let mut change = match stored::chain(self.state, name)

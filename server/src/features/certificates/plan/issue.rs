@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use holdfast_kernel::status::{Reason, invalid};
 use holdfast_model::certificate::{
-    CertificateName, CertificatePart as Part, CertificatePurpose as Purpose,
-    CertificateSource as Source, Template, service_ca,
+    CertificateName, CertificatePart as Part, CertificatePurpose as Purpose, CertificateSettings,
+    CertificateSource as Source, service_ca,
 };
 use holdfast_pki::{CertificateChain, KeyedCertificate, Usage};
 use holdfast_proto::Value;
@@ -22,15 +22,14 @@ impl Planner<'_> {
     pub(crate) fn issue(
         &self,
         name: &CertificateName,
-        template: &Template,
+        template: &CertificateSettings,
     ) -> Result<Change, Status> {
         if *name == service_ca() {
             return self.create_ca();
         }
         let (ca, is_new) = self.signer()?;
-        let settings = &template.settings;
-        let key = signing::generate(settings.algorithm).map_err(invalid)?;
-        let valid = Duration::from_secs(settings.valid_seconds);
+        let key = signing::generate(template.algorithm).map_err(invalid)?;
+        let valid = Duration::from_secs(template.valid_seconds);
         // After a jump, the certificate is valid whichever time is right.
         let latest = self.now.max(renewal::latest_time(self.state));
         let doubt = latest.duration_since(self.settled).unwrap_or_default();
@@ -59,7 +58,7 @@ impl Planner<'_> {
             |usage: &Usage| *usage != Usage::Client || !template.profile.usages.is_empty();
         if let Some(usage) = Usage::of(&alone)
             .difference(&allowed)
-            .find(|usage| settings.purpose == Purpose::Tls && is_needed(usage))
+            .find(|usage| template.purpose == Purpose::Tls && is_needed(usage))
         {
             return Err(invalid(format!(
                 "the service CA may not issue certificates for {usage}; choose another usage (--usage in `kvctl`), or import another CA"
@@ -74,7 +73,7 @@ impl Planner<'_> {
         let mut warnings = losses(
             stored::chain(self.state, name).as_ref(),
             &chain,
-            settings.purpose,
+            template.purpose,
         );
         if self.now + valid > renewal::end(ca.chain()) {
             warnings.push(
@@ -98,19 +97,19 @@ impl Planner<'_> {
     pub(crate) fn request(
         &self,
         name: &CertificateName,
-        template: &Template,
+        template: &CertificateSettings,
     ) -> Result<Change, Status> {
         let present = stored::chain(self.state, name).and(stored::settings(self.state, name));
         let was_issued = present
             .as_ref()
             .is_some_and(|it| it.source == Source::Issue && it.purpose != Purpose::Ca);
-        if let Some(present) = present.filter(|it| it.purpose != template.settings.purpose) {
+        if let Some(present) = present.filter(|it| it.purpose != template.purpose) {
             return Err(invalid(format!(
                 "{name} is for {}; use another name for another purpose",
                 present.purpose.as_str()
             )));
         }
-        let (request_key, algorithm) = (name.key(Part::RequestKey), template.settings.algorithm);
+        let (request_key, algorithm) = (name.key(Part::RequestKey), template.algorithm);
         // A key that someone has put there is not sent to a CA.
         let is_pending = stored::revision(self.state, &request_key)
             == stored::revision(self.state, &name.key(Part::Request));
@@ -131,7 +130,7 @@ impl Planner<'_> {
         change.put(name.key(Part::Request), Value::Text(request));
         change.put_secret(request_key, pem(&key));
         change.put(name.key(Part::Settings), Value::Json(template.to_json()));
-        if template.settings.issuer.is_some() {
+        if template.issuer.is_some() {
             approval::grant(&mut change, name, template);
         } else if was_issued {
             change.warnings.push(format!(
@@ -152,18 +151,17 @@ impl Planner<'_> {
 
     /// Renews a certificate of the service CA or that CA itself, or creates the next signing request.
     pub(crate) fn renew(&self, name: &CertificateName) -> Result<Change, Status> {
-        let template = stored::template(self.state, name).ok_or_else(|| missing(name))?;
-        let settings = &template.settings;
+        let template = stored::settings(self.state, name).ok_or_else(|| missing(name))?;
         if renewal::is_own_ca(self.state, name)
             && stored::revision(self.state, &name.key(Part::Request)) == 0
         {
             return self.announce_next_ca();
         }
-        if settings.renews_automatically() && *name != service_ca() {
+        if template.renews_automatically() && *name != service_ca() {
             approval::check(self.state, name, Part::Settings)?;
         }
-        match settings.source {
-            Source::Issue if settings.purpose != Purpose::Ca => self.issue(name, &template),
+        match template.source {
+            Source::Issue if template.purpose != Purpose::Ca => self.issue(name, &template),
             Source::Request => self.request(name, &template),
             _ => Err(Reason::NotPossible.status(format!(
                 "the cluster does not renew {name}; import the new certificate with `kvctl certificate import {name} --file FILE`"

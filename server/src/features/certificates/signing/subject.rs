@@ -1,7 +1,7 @@
 //! The names and usages in a certificate or a signing request.
 
 use holdfast_model::certificate::{
-    CertificateName, CertificatePurpose as Purpose, KeyAlgorithm, Template,
+    CertificateName, CertificatePurpose as Purpose, CertificateSettings, KeyAlgorithm,
 };
 use rcgen::{
     BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose as Extended, IsCa,
@@ -18,7 +18,7 @@ use super::{AuthorityError, unusable};
 /// What a certificate is issued for.
 pub(crate) struct Subject<'a> {
     pub(crate) name: &'a CertificateName,
-    pub(crate) template: &'a Template,
+    pub(crate) template: &'a CertificateSettings,
 }
 
 impl Subject<'_> {
@@ -26,7 +26,7 @@ impl Subject<'_> {
         &self,
         parameters: &mut CertificateParams,
     ) -> Result<(), AuthorityError> {
-        let Template { settings, profile } = self.template;
+        let settings = self.template;
         parameters.subject_alt_names = settings
             .names
             .iter()
@@ -45,7 +45,7 @@ impl Subject<'_> {
             (_, true) => vec![Usage::DigitalSignature, Usage::KeyEncipherment],
             (_, false) => vec![Usage::DigitalSignature],
         };
-        parameters.extended_key_usages = match &profile.usages[..] {
+        parameters.extended_key_usages = match &settings.profile.usages[..] {
             [] if settings.purpose == Purpose::Tls => {
                 vec![Extended::ServerAuth, Extended::ClientAuth]
             }
@@ -75,7 +75,7 @@ impl Subject<'_> {
             fields.push(text(ORGANISATION, organisation)?);
         }
         // At most 64 characters, as X.520 allows; clients compare the alternative names only.
-        let names = &self.template.settings.names;
+        let names = &self.template.names;
         let common = match &names[..] {
             [] => Some(self.name.as_str()),
             names => names

@@ -7,8 +7,9 @@ use std::{
 };
 
 use holdfast_client::{
-    Capability, Client, ClientKey, Context, IssuedCertificate, guarded_fs, identity::Renewal,
+    Capability, Client, ClientKey, Context, IssuedCertificate, identity::Renewal,
 };
+use holdfast_os::guarded_fs;
 use serde_json::json;
 
 use super::certificates::is_renewed;

@@ -6,7 +6,8 @@ use std::{
     path::Path,
 };
 
-use holdfast_client::{BackupFile, Client, guarded_fs};
+use holdfast_client::{BackupFile, Client};
+use holdfast_os::guarded_fs;
 
 use crate::{error::CommandError, plaintext::create_private, session::Session};
 

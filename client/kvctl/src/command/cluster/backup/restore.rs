@@ -5,7 +5,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use holdfast_client::{RestoreOptions, RestoredKey, Revision, guarded_fs};
+use holdfast_client::{RestoreOptions, RestoredKey, Revision};
+use holdfast_os::guarded_fs;
 use serde_json::json;
 
 use crate::{

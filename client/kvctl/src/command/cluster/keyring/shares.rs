@@ -7,7 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use holdfast_client::guarded_fs;
+use holdfast_os::guarded_fs;
 use holdfast_seal::{
     RecoveryKey, SetId, Share, Split,
     share::{self, PRINTED_HEADING},

@@ -4,9 +4,10 @@ use std::{collections::BTreeSet, path::PathBuf};
 
 use holdfast_client::{
     Client, ConfigSchema, Found, KeyRange, RangeOptions, ReadError, SchemaChecker, Value,
-    formats::import_prefix, guarded_fs,
+    formats::import_prefix,
 };
 use holdfast_model::{layer::Selector, record::Record};
+use holdfast_os::guarded_fs;
 use serde_json::json;
 
 use crate::{error::CommandError, session::Session};

@@ -6,7 +6,8 @@ use std::collections::{HashMap, HashSet};
 
 use holdfast_client::{
     Client, KeyRange, RangeOptions, ReadError,
-    formats::{Deletion, FileContent, FileFormat, Format, SettingsFile, origin},
+    formats::{Deletion, FileContent, FileFormat, Format, SettingsFile},
+    internal::origin,
 };
 use holdfast_model::layer::describes_import;
 

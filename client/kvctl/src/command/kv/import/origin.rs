@@ -7,7 +7,8 @@ use std::fmt::Display;
 
 use holdfast_client::{
     Capability, Client, Entry, Key, KeyRange, RangeOptions, ReadError, Revision, Value,
-    formats::{Change, Current, FileContent, FileFormat, Format, SettingsFile, origin},
+    formats::{Change, Current, FileContent, FileFormat, Format, SettingsFile},
+    internal::origin,
 };
 
 use crate::error::CommandError;

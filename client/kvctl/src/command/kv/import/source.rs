@@ -11,8 +11,9 @@ use holdfast_client::{
         self, Dialect, FileContent, FileFormat, FileWarning, InvalidFile, SettingsFile,
         TextEncoding, WarningReason, import_prefix,
     },
-    guarded_fs, limits,
+    limits,
 };
+use holdfast_os::guarded_fs;
 
 use super::secrets::Secrets;
 use crate::{error::CommandError, output::Output};

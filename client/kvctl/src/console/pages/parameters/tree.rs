@@ -18,7 +18,7 @@ use crate::{
 pub(in crate::console::pages) async fn show(console: &Console, request: &Request) -> Outcome {
     let prefix = request.bytes("prefix");
     // The prefix as one key: a rule that denies a part of the folder still permits new keys in the rest.
-    let first = Key::copied(if prefix.is_empty() { b"\0" } else { prefix });
+    let first = Key::new(if prefix.is_empty() { b"\0" } else { prefix });
     let may_write = match first {
         Ok(first) => console.may(Capability::Write, &first).await?,
         Err(_) => false,
