@@ -23,16 +23,6 @@ pub struct CheckedIn {
     pub response: v1::EscrowCheckInResponse,
 }
 
-impl CheckedIn {
-    /// For a cluster that stores no records, and therefore no secret that waits for a backup.
-    #[must_use]
-    pub fn without_record(mut self) -> Self {
-        (self.record, self.lost_ms) = (None, None);
-        (self.response.heard_at_ms, self.response.next) = (0, None);
-        self
-    }
-}
-
 /// Checks the names and sizes in a request, which end up in the record and in reports.
 pub fn check_request(request: &v1::EscrowCheckInRequest) -> Result<(), Violation> {
     let next = request.next.clone().unwrap_or_default();
