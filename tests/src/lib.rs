@@ -22,6 +22,8 @@ pub mod recovery;
 pub mod releases;
 pub mod scenario;
 
+// It turns on features of other crates; see Cargo.toml.
+use proptest as _;
 // They bring a protoc for the build script of etcd-client; see .cargo/protoc.
 #[cfg(all(target_os = "linux", target_arch = "aarch64"))]
 use protoc_bin_vendored_linux_aarch_64 as _;

@@ -147,9 +147,7 @@ impl Guard {
         let (orders, received) = mpsc::unbounded_channel();
         let shared = Shared {
             plan: Arc::default(),
-            report: watch::Sender::new(Report {
-                ..Report::default()
-            }),
+            report: watch::Sender::new(Report::default()),
             orders,
         };
         Ok(Self {

@@ -22,7 +22,6 @@ use holdfast_kernel::{
     keyring::envelopes,
     status::Reason,
 };
-use holdfast_model::record::{Violation, require};
 use holdfast_proto::{Key, Timestamp, ValueKind};
 use holdfast_seal::Secret;
 use tokio_util::task::TaskTracker;

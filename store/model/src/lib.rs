@@ -36,7 +36,6 @@ pub mod advice;
 pub mod app;
 pub mod audit;
 pub mod certificate;
-pub mod cluster_version;
 pub mod condition;
 pub mod duration;
 pub mod escrow;

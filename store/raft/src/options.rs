@@ -91,13 +91,6 @@ impl Default for Timing {
 }
 
 impl Timing {
-    /// Changes nothing.
-    #[deprecated(note = "a witness campaigns last with every timing")]
-    #[must_use]
-    pub fn last_to_campaign(self) -> Self {
-        self
-    }
-
     /// The leader's lease: how long it continues without an answer from a quorum.
     pub fn lease(&self) -> Duration {
         Duration::from_millis(self.deadlines().election_max_ms)

@@ -95,7 +95,7 @@ fn installed(set: &mut Set, now: Time, wanted: Wanted, mut written: Written) {
     written.was_in_place &= before.is_none();
     let has_failed =
         set.versions.search.symptom() == Some(Symptom::Service) || set.uptake.monitor.has_ended();
-    let unless_loaded = Some(digest).filter(|_| before != Some(digest) && !has_failed);
+    let unless_loaded = (before != Some(digest) && !has_failed).then_some(digest);
     set.uptake.setback = None;
     set.uptake
         .load_again(now, &set.rules, &set.usage, written, unless_loaded);

@@ -11,7 +11,7 @@ use holdfast_proto::{Key, Value, ValueKind, limits, v1};
 use holdfast_seal::{SecretBytes, SecretType, envelope};
 use tonic::Status;
 
-use super::{Change, Failure, Write, values};
+use super::{Change, Failure, Write};
 use crate::{
     api::convert,
     context::{NodeContext, deadline::pause},

@@ -16,7 +16,7 @@ use holdfast_proto::{
     log::v1::reply,
     v1::{self, operation::Operation},
 };
-use holdfast_seal::{SecretBytes, SecretType};
+use holdfast_seal::SecretBytes;
 use tonic::Status;
 
 use super::{convert::unexpected, history};

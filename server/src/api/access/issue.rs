@@ -3,10 +3,9 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use holdfast_core::{State, access::ShownCertificate};
+use holdfast_core::access::ShownCertificate;
 use holdfast_kernel::{
     access::Caller,
-    admission::Body,
     api::certificates,
     context::NodeContext,
     identity::{CertificateAuthority, PublicKey, authority::LIFETIME, is_client_name},

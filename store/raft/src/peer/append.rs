@@ -25,7 +25,7 @@ use crate::{
     record::{entry_to_wire, log_id_from_wire, log_id_to_wire, vote_from_wire, vote_to_wire},
     types::{
         AppendEntriesRequest, AppendError, AppendResult, ConflictHint, LogId, NetworkError,
-        RpcError, Unreachable, log_id, term_of,
+        RpcError, Unreachable,
     },
 };
 

@@ -3,11 +3,9 @@
 use std::time::Duration;
 
 use crate::common::{Cluster, PLENTY, eventually, has, link::Link, peer, put, put_of, write};
-use futures::{StreamExt as _, stream};
 use holdfast_proto::{
     NodeId,
-    log::v1::Vote,
-    peer::v1::{AppendRequest, PingRequest, append_response::Outcome, raft_client::RaftClient},
+    peer::v1::{PingRequest, raft_client::RaftClient},
 };
 use holdfast_raft::{BarrierError, Purpose};
 use tokio::time::{Instant, timeout};
