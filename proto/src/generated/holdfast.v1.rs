@@ -6384,11 +6384,11 @@ pub struct RevealRequest {
     #[prost(bool, tag = "5")]
     pub reason_is_generated: bool,
     /// Refuse more than 64 KiB of ciphertext with the reason too_large, and without a record. Clients that reveal many secrets
-    /// at once then ask for the large ones in turn. Earlier releases ignore it.
+    /// at once then ask for the large ones in turn.
     #[prost(bool, tag = "6")]
     pub only_if_small: bool,
     /// Deny by this node's policy, without waiting for a quorum to confirm it. For clients that can do without the secret, and
-    /// ask again later. Earlier releases ignore it.
+    /// ask again later.
     #[prost(bool, tag = "7")]
     pub by_local_policy: bool,
 }
@@ -6402,7 +6402,7 @@ pub struct RevealResponse {
     /// without the value
     #[prost(message, optional, tag = "3")]
     pub entry: ::core::option::Option<Entry>,
-    /// as in the request; earlier releases do not know it
+    /// as in the request
     #[prost(bool, tag = "4")]
     pub reason_is_generated: bool,
     #[prost(enumeration = "SecretType", tag = "5")]
@@ -9216,19 +9216,6 @@ pub struct IdentityListResponse {
     #[prost(message, repeated, tag = "2")]
     pub identities: ::prost::alloc::vec::Vec<AccessIdentity>,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DepositorsRequest {}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DepositorsResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<Header>,
-    /// of the identities that a rule allows to create keys below escrow/NAME/
-    #[prost(string, repeated, tag = "2")]
-    pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// of revoked identities that have keys there
-    #[prost(string, repeated, tag = "3")]
-    pub revoked: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CanRequest {
     /// empty: the caller
@@ -9907,31 +9894,6 @@ pub mod access_client {
                 .insert(GrpcMethod::new("holdfast.v1.Access", "SignOut"));
             self.inner.unary(req, path, codec).await
         }
-        /// Lists the machines that are meant to deposit keys. Requires `list` on escrow/.
-        pub async fn depositors(
-            &mut self,
-            request: impl tonic::IntoRequest<super::DepositorsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DepositorsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/holdfast.v1.Access/Depositors",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("holdfast.v1.Access", "Depositors"));
-            self.inner.unary(req, path, codec).await
-        }
         /// Explains whether an identity has access, and which rule decides. Every identity can ask about itself.
         pub async fn can(
             &mut self,
@@ -10092,14 +10054,6 @@ pub mod access_server {
             &self,
             request: tonic::Request<super::SignOutRequest>,
         ) -> std::result::Result<tonic::Response<super::SignOutResponse>, tonic::Status>;
-        /// Lists the machines that are meant to deposit keys. Requires `list` on escrow/.
-        async fn depositors(
-            &self,
-            request: tonic::Request<super::DepositorsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DepositorsResponse>,
-            tonic::Status,
-        >;
         /// Explains whether an identity has access, and which rule decides. Every identity can ask about itself.
         async fn can(
             &self,
@@ -10957,49 +10911,6 @@ pub mod access_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = SignOutSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/holdfast.v1.Access/Depositors" => {
-                    #[allow(non_camel_case_types)]
-                    struct DepositorsSvc<T: Access>(pub Arc<T>);
-                    impl<T: Access> tonic::server::UnaryService<super::DepositorsRequest>
-                    for DepositorsSvc<T> {
-                        type Response = super::DepositorsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DepositorsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::depositors(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DepositorsSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -21,7 +21,7 @@ use crate::{
 /// The settings that all replicas share, and the place of this one.
 #[derive(Clone)]
 pub struct ReplicaList {
-    /// Of the secret as it was given. This replica proves that one, because earlier releases accept no other.
+    /// Of the secret as it was given. This replica proves that one.
     secret: [u8; 32],
     /// What it accepts: the secret without a final newline, and then with one.
     spellings: [[u8; 32]; 4],
@@ -60,7 +60,7 @@ impl ReplicaList {
         2 * replicas > self.addresses.len()
     }
 
-    /// The id for a new cluster whose CA has this public key. Earlier releases recognise their cluster by it.
+    /// The id for a new cluster whose CA has this public key. A replica recognises a member without a greeting by it.
     pub fn cluster_id(&self, public_key: &[u8]) -> String {
         derived_cluster_id(&self.secret, public_key)
     }

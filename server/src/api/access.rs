@@ -17,7 +17,7 @@ use holdfast_core::{
 use holdfast_kernel::{
     access::{Caller, Required},
     admission::Body,
-    api::{convert, history::on_blocking_thread, request::unpack},
+    api::{convert, request::unpack},
     context::{NodeContext, deadline},
     status::invalid,
 };
@@ -321,19 +321,6 @@ impl Access for AccessService {
             header: self.context.header(state.revision()),
             identities: identities.collect(),
         }))
-    }
-
-    async fn depositors(
-        &self,
-        request: Request<v1::DepositorsRequest>,
-    ) -> Result<Response<v1::DepositorsResponse>, Status> {
-        let state = self.newest(&request).await?;
-        let permit = Caller::of(&request).permit(&state);
-        permit.list(&KeyRange::prefix(holdfast_model::escrow::FOLDER))?;
-        let header = self.context.header(state.revision());
-        let found =
-            on_blocking_thread(move || Ok(crate::features::escrow::depositors(&state))).await?;
-        Ok(Response::new(v1::DepositorsResponse { header, ..found }))
     }
 
     async fn can(

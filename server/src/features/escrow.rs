@@ -28,7 +28,6 @@ use tokio_util::task::TaskTracker;
 use tonic::service::RoutesBuilder;
 
 use self::machines::Machines;
-pub(crate) use self::machines::depositors;
 
 /// Escrow of the keys of machines.
 #[derive(Default)]

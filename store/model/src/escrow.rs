@@ -27,7 +27,7 @@ pub use self::{
     deposit::{Deposit, DepositState},
     holder::{Heard, MachineRecord},
     machine::{Facts, Listed, Machine},
-    problem::{EscrowProblem, ProblemKind, report},
+    problem::{Depositors, EscrowProblem, ProblemKind, report},
 };
 
 /// Contains a folder for each machine, named like its identity.

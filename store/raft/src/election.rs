@@ -131,23 +131,20 @@ impl Elections {
 
     /// Asks one voter again and again, so that a silent one does not delay the others.
     fn ask(&self, peer: PeerNode, term: u64) -> impl Stream<Item = (u64, Answer)> {
-        let first = (peer, term, Duration::ZERO);
-        stream::unfold(first, move |(peer, mut term, pause)| async move {
+        stream::unfold((peer, Duration::ZERO), move |(peer, pause)| async move {
             if !pause.is_zero() {
                 sleep(pause).await;
             }
             let (id, mut answer) = (peer.id.0, Answer::default());
             if let Some(response) = self.request_pre_vote(&peer, term + 1).await {
                 let theirs = response.vote.unwrap_or_default();
-                // Earlier releases refuse old terms.
-                term = term.max(theirs.term);
                 let leads = theirs.committed && theirs.node == id;
                 let last = response.last.as_ref().map(log_id_from_wire);
                 answer.is_granted = response.granted;
                 answer.rank = (!leads).then(|| self.rank(id, last));
             }
             let pause = (2 * pause).clamp(MIN_PAUSE, MAX_PAUSE);
-            Some(((id, answer), (peer, term, pause)))
+            Some(((id, answer), (peer, pause)))
         })
     }
 

@@ -85,7 +85,6 @@ impl_has_header!(
     TokenRevokeResponse,
     WaitingResponse,
     SignOutResponse,
-    DepositorsResponse,
     CanResponse,
     FleetReportResponse,
     FleetListResponse,

@@ -286,7 +286,7 @@ fn inputs(write: &Write) -> (Vec<KeyRange>, Vec<KeyRange>) {
     (relied_on, deletions)
 }
 
-/// Begins the remark in the note of a write that ignored a schema. Leaders of earlier releases look for these words.
+/// Begins the remark in the note of a write that ignored a schema. Stored notes have these words.
 pub const FORCED: &str = "forced, against the schema of";
 /// More objections are only counted.
 const MAX_SHOWN: usize = 5;

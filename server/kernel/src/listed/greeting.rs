@@ -63,7 +63,7 @@ pub struct Cluster {
     pub founders: Vec<u64>,
     /// The address of each member, by its name.
     pub members: BTreeMap<String, String>,
-    /// The name of the member that answers. Earlier releases do not say it.
+    /// The name of the member that answers. A member without a greeting does not say it.
     #[serde(default)]
     pub name: Option<String>,
     /// See [`crate::dir::starts::Starts::by_secret`].
@@ -183,7 +183,7 @@ async fn exchange(mut stream: TcpStream, challenge: &Challenge) -> io::Result<Ve
     Ok(response)
 }
 
-/// Earlier releases and `kvd` know no greeting. The id in their certificate shows whether their founder had the secret, and
+/// A node without a list knows no greeting. The id in its certificate shows whether its founder had the secret, and
 /// only an attempt to join shows the rest.
 async fn read_certificate(list: &ReplicaList, address: &str) -> Answer {
     let verifier = Arc::new(Verifier::new(DerivedCluster::new(list.secret)));

@@ -174,7 +174,7 @@ async fn if_foreign(
     let knows =
         |name: &str| context.read(|state| state.members().any(|it| it.name.as_str() == name));
     let is_apart = || cluster.is_apart_from(address, own, knows);
-    // Of an earlier release that has moved, only its certificate shows the name.
+    // Of a member without a greeting that has moved, only its certificate shows the name.
     let names = match cluster.name_at(address) {
         Some(name) => vec![name],
         None => cluster.members.keys().map(String::as_str).collect(),

@@ -7,7 +7,7 @@ use holdfast_kernel::context::NodeContext;
 use holdfast_model::escrow::{
     self, FOLDER, Facts, Heard, Listed, Machine, MachineRecord, RECORDS, REVERTED,
 };
-use holdfast_proto::{Key, KeyRange, Timestamp, Value, ValueKind, v1};
+use holdfast_proto::{Key, KeyRange, Timestamp, Value, ValueKind};
 
 /// The machines in one state.
 pub(super) struct Machines<'a> {
@@ -174,8 +174,7 @@ fn newest_backup(context: &NodeContext) -> Heard {
     backups.max_by_key(|one| one.at_ms).unwrap_or_default()
 }
 
-/// `Access.Depositors`, without the header.
-pub(crate) fn depositors(state: &State) -> v1::DepositorsResponse {
+pub(super) fn depositors(state: &State) -> escrow::Depositors {
     let access = state.access();
     let name = |identity: &str| identity.trim_start_matches("client/").to_owned();
     let names = access.grants().into_iter().filter_map(|(identity, _)| {
@@ -198,8 +197,7 @@ pub(crate) fn depositors(state: &State) -> v1::DepositorsResponse {
             .next()
             .is_some()
     };
-    v1::DepositorsResponse {
-        header: None,
+    escrow::Depositors {
         names: names.collect(),
         revoked: revoked
             .map(|(identity, _)| name(identity))

@@ -123,19 +123,28 @@ impl EscrowProblem {
     }
 }
 
+/// The machines that are meant to deposit keys.
+#[derive(Clone, Debug)]
+pub struct Depositors {
+    /// The identities that a rule allows to create keys below `escrow/NAME/`.
+    pub names: BTreeSet<String>,
+    /// The revoked identities that have keys there.
+    pub revoked: BTreeSet<String>,
+}
+
 /// The problems of all machines that are not revoked, by kind and name. Keys from before `oldest` are old.
 pub fn report(
     machines: impl IntoIterator<Item = Machine>,
-    depositors: v1::DepositorsResponse,
+    depositors: Depositors,
     oldest: Timestamp,
 ) -> Vec<EscrowProblem> {
-    let revoked = BTreeSet::from_iter(depositors.revoked);
-    let (mut without, mut problems) = (BTreeSet::from_iter(depositors.names), Vec::new());
+    let mut without = depositors.names;
+    let mut problems = Vec::new();
     for machine in machines {
         if !machine.is_empty() {
             without.remove(&machine.name);
         }
-        if !revoked.contains(&machine.name) {
+        if !depositors.revoked.contains(&machine.name) {
             problems.extend(machine.problems(oldest));
         }
     }

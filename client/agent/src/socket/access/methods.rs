@@ -247,7 +247,6 @@ pub(super) const METHODS: &[Method] = &[
     row("holdfast.v1.Access/IdentityReject", Route::Write, POLICY),
     row("holdfast.v1.Access/SignOut", Route::Write, POLICY),
     row("holdfast.v1.Access/Enroll", Route::Write, POLICY),
-    row("holdfast.v1.Access/Depositors", Route::Read, POLICY),
     row("holdfast.v1.Access/Can", Route::Read, POLICY),
     row(
         "holdfast.v1.Fleet/Report",

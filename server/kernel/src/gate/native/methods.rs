@@ -140,7 +140,6 @@ pub(super) const METHODS: &[Method] = &[
     Method::new(action::ENROLL, Required::Open),
     // Checks the certificate itself, because it may have expired.
     Method::new(action::IDENTITY_RENEW, Required::Open),
-    Method::new("holdfast.v1.Access/Depositors", keys(&[List])),
     // Without further rights only for the caller itself.
     Method::new("holdfast.v1.Access/Can", Required::Certificate),
     Method::new("holdfast.v1.Fleet/Report", keys(&[Read])),
