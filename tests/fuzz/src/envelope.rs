@@ -6,7 +6,7 @@ use holdfast_client::certificates::{KeyedCertificate, envelope};
 
 /// An envelope that can be decrypted also names its recipients.
 pub(crate) fn open(data: &[u8]) -> bool {
-    let opens = envelope::open(RECIPIENTS.iter(), data).is_ok();
+    let opens = envelope::open_unauthenticated(RECIPIENTS.iter(), data).is_ok();
     assert!(envelope::recipients(data).is_ok() || !opens);
     opens
 }

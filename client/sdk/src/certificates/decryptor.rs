@@ -156,16 +156,15 @@ impl CertificateLoader<CertificateDecryptor> {
 impl CertificateDecryptor {
     /// Decrypts an envelope with the version of the certificate for which it was encrypted, also an expired one.
     ///
-    /// The call also accepts data that is [not authenticated](super::envelope#limits). For authenticated data, use
-    /// [`open_authenticated`](Self::open_authenticated).
+    /// The call also accepts data that is [not authenticated](super::envelope#limits), such as that of .NET.
     ///
     /// # Errors
     ///
-    /// * [`DecryptionError::Envelope`] with the errors of [`envelope::open`], such as [`EnvelopeError::NoRecipient`] if no
-    ///   version fits.
+    /// * [`DecryptionError::Envelope`] with the errors of [`envelope::open_unauthenticated`], such as
+    ///   [`EnvelopeError::NoRecipient`] if no version fits.
     /// * [`DecryptionError::Read`] once the cluster has denied the certificate to this identity, or if no known version fits
     ///   and no majority answers.
-    pub async fn open(&self, envelope: &[u8]) -> Result<Secret, DecryptionError> {
+    pub async fn open_unauthenticated(&self, envelope: &[u8]) -> Result<Secret, DecryptionError> {
         self.open_if(Accepted::All, envelope).await
     }
 
@@ -174,8 +173,9 @@ impl CertificateDecryptor {
     ///
     /// # Errors
     ///
-    /// Returns the errors of [`open`](Self::open). [`DecryptionError::Envelope`] holds [`EnvelopeError::Damaged`] if the data
-    /// was changed, and [`EnvelopeError::NotAuthenticated`] if the envelope does not use AES-GCM.
+    /// Returns the errors of [`open_unauthenticated`](Self::open_unauthenticated). [`DecryptionError::Envelope`] holds
+    /// [`EnvelopeError::Damaged`] if the data was changed, and
+    /// [`EnvelopeError::NotAuthenticated`] if the envelope does not use AES-GCM.
     ///
     /// # Examples
     ///

@@ -122,7 +122,7 @@ impl CertificateLoader<CertificateEncryptor> {
             let retention = KeyRetention::open(source, live.mirror().origin()).await;
             let is_kept = retention.check_at_start(source).await;
             let encryptor = live.load().value.clone();
-            let trial = encryptor.map(|it| is_kept.and_then(|()| it.seal(&[])));
+            let trial = encryptor.map(|it| is_kept.and_then(|()| it.seal_authenticated(&[])));
             match trial {
                 None if keys.absent().is_empty() => Err(CertificateLoadError::Missing { name }),
                 // The service can do its other work until the lost certificate or the renewal arrives.
@@ -151,14 +151,14 @@ impl CertificateLoader<CertificateEncryptor> {
 }
 
 impl CertificateEncryptor {
-    /// Encrypts data with the certificate, as an envelope that .NET also reads. The envelope is
-    /// [not authenticated](super::envelope#limits), so prefer [`seal_authenticated`](Self::seal_authenticated).
+    /// Encrypts data with the certificate and AES-256-CBC, for readers such as .NET.
+    /// [A change of the envelope](super::envelope#limits) is not noticed.
     ///
     /// # Errors
     ///
     /// Returns the errors of [`seal_authenticated`](Self::seal_authenticated).
-    pub async fn seal(&self, plaintext: &[u8]) -> Result<Vec<u8>, DecryptionError> {
-        Ok(self.current().await?.seal(plaintext)?)
+    pub async fn seal_unauthenticated(&self, plaintext: &[u8]) -> Result<Vec<u8>, DecryptionError> {
+        Ok(self.current().await?.seal_unauthenticated(plaintext)?)
     }
 
     /// Encrypts data with the certificate and AES-256-GCM, so that every change of the envelope is noticed. Returns DER, which

@@ -77,7 +77,11 @@ async fn encrypt(client: &Client, agent: &Agent, text: &str) -> String {
         .encryptor(&"data".parse().unwrap())
         .await
         .unwrap();
-    fs::write(agent.join(text), encryptor.seal(text.as_bytes()).unwrap()).unwrap();
+    fs::write(
+        agent.join(text),
+        encryptor.seal_unauthenticated(text.as_bytes()).unwrap(),
+    )
+    .unwrap();
     format!(
         "data/current/keys/{}.pem",
         encryptor.chain().info().fingerprint

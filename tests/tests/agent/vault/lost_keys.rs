@@ -228,7 +228,7 @@ async fn an_agent_keeps_and_returns_a_lost_certificate_that_only_its_files_have(
     );
     let encryptor = certificates.encryptor(&name).await.unwrap();
     let (data, fingerprint) = (
-        encryptor.seal(b"iban").unwrap(),
+        encryptor.seal_authenticated(b"iban").unwrap(),
         &encryptor.chain().info().fingerprint,
     );
     let settings = "[[certificate]]\nname = 'data'\nfolder = 'data'";
@@ -256,7 +256,10 @@ async fn an_agent_keeps_and_returns_a_lost_certificate_that_only_its_files_have(
         .open()
         .await
         .unwrap();
-    assert_eq!(decryptor.open(&data).await.unwrap().expose(), b"iban");
+    assert_eq!(
+        decryptor.open_authenticated(&data).await.unwrap().expose(),
+        b"iban"
+    );
     // The cluster waits until the agent has installed the fresh version that follows a return.
     let is_retired = || async { certificates.retire(&name, fingerprint, "").await.ok() };
     wait::until("the retirement", TIMEOUT, is_retired)
@@ -300,12 +303,15 @@ async fn a_service_starts_with_and_returns_keys_that_were_created_after_the_back
         .certificates()
         .encryptor(&"data".parse().unwrap())
         .await;
-    let data = encryptor.unwrap().seal(b"iban").unwrap();
+    let data = encryptor.unwrap().seal_authenticated(b"iban").unwrap();
 
     restore(&mut cluster, &older).await;
     let (key, decryptor) = open(&client, "holder").await;
     assert_eq!(key.decrypt(&text, b"").await.unwrap().expose(), b"row");
-    assert_eq!(decryptor.open(&data).await.unwrap().expose(), b"iban");
+    assert_eq!(
+        decryptor.open_authenticated(&data).await.unwrap().expose(),
+        b"iban"
+    );
 
     operator.ok(ISSUE).await;
     let are_reported = || async {
@@ -329,7 +335,10 @@ async fn a_service_starts_with_and_returns_keys_that_were_created_after_the_back
             .unwrap()
             .starts_with("vault:v101:")
     );
-    assert_eq!(decryptor.open(&data).await.unwrap().expose(), b"iban");
+    assert_eq!(
+        decryptor.open_authenticated(&data).await.unwrap().expose(),
+        b"iban"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -31,7 +31,7 @@ impl Sealer {
             let certificates = service::client(&self.context)?.certificates();
             let loader = certificates.live_encryptor(NAME.parse()?).without_reports();
             let encryptor = loader.cache(&self.cache).open().await?;
-            let bytes = encryptor.seal(plaintext.as_bytes()).await?;
+            let bytes = encryptor.seal_authenticated(plaintext.as_bytes()).await?;
             Ok(Ciphertext { bytes, plaintext })
         })
     }

@@ -237,7 +237,9 @@ impl Keys {
     async fn encrypt(&self, plaintext: &str) -> Result<Ciphertext> {
         let bytes = match self {
             Self::Named(key) => key.encrypt(plaintext.as_bytes(), b"").await?.into_bytes(),
-            Self::Certificate(_, encryptor) => encryptor.seal(plaintext.as_bytes()).await?,
+            Self::Certificate(_, encryptor) => {
+                encryptor.seal_authenticated(plaintext.as_bytes()).await?
+            }
             Self::OnlyDecrypting(_) => anyhow::bail!("its encryptor has not opened"),
         };
         let plaintext = plaintext.to_owned();
@@ -248,7 +250,7 @@ impl Keys {
         let opened = match self {
             Self::Named(key) => key.decrypt(str::from_utf8(bytes)?, b"").await?,
             Self::Certificate(decryptor, _) | Self::OnlyDecrypting(decryptor) => {
-                decryptor.open(bytes).await?
+                decryptor.open_authenticated(bytes).await?
             }
         };
         assert_eq!(opened.expose(), plaintext.as_bytes());

@@ -43,7 +43,7 @@ impl Version {
     pub(super) fn of_certificate(chain: CertificateChain) -> Self {
         Self {
             id: certificate_id(&chain),
-            probe: probe(envelope::seal(&chain, PROBE.as_bytes()).unwrap()),
+            probe: probe(envelope::seal_authenticated(&chain, PROBE.as_bytes()).unwrap()),
             material: Material::Certificate(chain),
         }
     }

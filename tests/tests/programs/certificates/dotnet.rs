@@ -39,7 +39,7 @@ async fn dotnet_reads_our_files_and_we_read_its_files() {
             .encryptor(&name)
             .await
             .unwrap()
-            .seal(b"first")
+            .seal_unauthenticated(b"first")
             .unwrap(),
     );
     subject
@@ -51,7 +51,7 @@ async fn dotnet_reads_our_files_and_we_read_its_files() {
             .encryptor(&name)
             .await
             .unwrap()
-            .seal(b"second")
+            .seal_unauthenticated(b"second")
             .unwrap(),
     );
     for (option, file) in [("", "modern.pfx"), (" --legacy", "legacy.pfx")] {
@@ -91,7 +91,7 @@ async fn dotnet_reads_our_files_and_we_read_its_files() {
     let decryptor = certificates.decryptor(name, "test").open().await.unwrap();
     assert_eq!(
         decryptor
-            .open(&subject.read("third.p7m"))
+            .open_unauthenticated(&subject.read("third.p7m"))
             .await
             .unwrap()
             .expose(),

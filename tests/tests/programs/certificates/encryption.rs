@@ -148,7 +148,7 @@ async fn stopped_services_hold_up_a_renewal_and_a_retirement_and_are_named() {
     wait::until("the retirement", TIMEOUT, is_retired)
         .await
         .unwrap();
-    let sealed = writer.seal(b"generation 0").await.unwrap();
+    let sealed = writer.seal_authenticated(b"generation 0").await.unwrap();
     opens_all(&decryptor(&client, &subject).await, &[sealed]).await;
 }
 
@@ -161,7 +161,7 @@ async fn nothing_is_encrypted_for_a_destroyed_certificate() {
         destroyed.stderr.contains("delete its cache"),
         "{destroyed:?}"
     );
-    let is_refused = || async { writer.seal(b"lost").await.err() };
+    let is_refused = || async { writer.seal_authenticated(b"lost").await.err() };
     wait::until("a refusal", TIMEOUT, is_refused).await.unwrap();
     drop(writer);
     subject.cluster.kill_all();
@@ -182,13 +182,17 @@ async fn a_start_does_not_wait_for_nodes_that_refuse_the_connection() {
     let wait = Duration::from_secs(3_600);
     let patient = encryptor(&client, &subject).start(StartPolicy::ServerThenCache { wait });
     let opened = tokio::time::timeout(TIMEOUT, patient.open()).await.unwrap();
-    opened.unwrap().seal(b"offline").await.unwrap();
+    opened
+        .unwrap()
+        .seal_authenticated(b"offline")
+        .await
+        .unwrap();
 }
 
 async fn encrypt(client: &Client, text: &str) -> Vec<u8> {
     let name = "data".parse().unwrap();
     let encryptor = client.certificates().encryptor(&name).await.unwrap();
-    encryptor.seal(text.as_bytes()).unwrap()
+    encryptor.seal_authenticated(text.as_bytes()).unwrap()
 }
 
 /// Encrypts with one certificate after another.
@@ -220,7 +224,7 @@ async fn until_active(subject: &Subject) {
 
 async fn opens_all(decryptor: &CertificateDecryptor, encrypted: &[Vec<u8>]) {
     for (generation, data) in encrypted.iter().enumerate() {
-        let opened = decryptor.open(data).await.unwrap();
+        let opened = decryptor.open_authenticated(data).await.unwrap();
         assert_eq!(opened.text().unwrap(), format!("generation {generation}"));
     }
 }
@@ -268,7 +272,12 @@ async fn data_of_three_generations_is_decrypted_without_servers_and_on_new_hosts
     subject.cluster.kill_all();
     opens_all(&running, &encrypted).await;
     assert_eq!(
-        running.open(&newest).await.unwrap().text().unwrap(),
+        running
+            .open_authenticated(&newest)
+            .await
+            .unwrap()
+            .text()
+            .unwrap(),
         "after"
     );
     drop(running);
@@ -280,7 +289,12 @@ async fn data_of_three_generations_is_decrypted_without_servers_and_on_new_hosts
     .await;
     opens_all(&restarted, &encrypted).await;
     assert_eq!(
-        restarted.open(&newest).await.unwrap().text().unwrap(),
+        restarted
+            .open_authenticated(&newest)
+            .await
+            .unwrap()
+            .text()
+            .unwrap(),
         "after"
     );
     drop(restarted);

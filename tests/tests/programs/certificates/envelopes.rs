@@ -63,13 +63,22 @@ async fn nothing_is_encrypted_for_a_key_that_a_renewal_drops() {
         log.matches("again with the purpose encryption").count()
     };
     let running = encryptor(&client, &subject).open().await.unwrap();
-    running.seal(b"only a person replaces it").await.unwrap();
+    running
+        .seal_unauthenticated(b"only a person replaces it")
+        .await
+        .unwrap();
     assert_eq!(warnings(), 1);
     certificates.encryptor(&name).await.unwrap();
     assert_eq!(warnings(), 2);
 
     subject.ok(ISSUE_FOR_TLS).await;
-    let is_refused = || async { running.seal(b"lost").await.err().filter(is_not_kept) };
+    let is_refused = || async {
+        running
+            .seal_unauthenticated(b"lost")
+            .await
+            .err()
+            .filter(is_not_kept)
+    };
     wait::until("a refusal", TIMEOUT, is_refused).await.unwrap();
     drop(running);
     assert!(is_not_kept(
@@ -82,7 +91,10 @@ async fn nothing_is_encrypted_for_a_key_that_a_renewal_drops() {
     subject.write("plain", "theirs");
     let theirs = subject.openssl("cms -encrypt -binary -aes256 -in plain data.crt");
     let decryptor = certificates.decryptor(name, "test").open().await.unwrap();
-    let opened = decryptor.open(theirs.as_bytes()).await.unwrap();
+    let opened = decryptor
+        .open_unauthenticated(theirs.as_bytes())
+        .await
+        .unwrap();
     assert_eq!(opened.expose(), b"theirs");
 
     subject.cluster.kill_all();
@@ -102,7 +114,13 @@ async fn a_refusal_in_the_cache_ends_when_the_purpose_is_repaired() {
         .await;
     let max_age = Duration::MAX;
     let loader = encryptor(&client, &subject).start(StartPolicy::CacheThenServer { max_age });
-    loader.open().await.unwrap().seal(b"kept").await.unwrap();
+    loader
+        .open()
+        .await
+        .unwrap()
+        .seal_unauthenticated(b"kept")
+        .await
+        .unwrap();
 }
 
 /// Earlier releases have neither cached the settings nor needed the right to read them.
@@ -119,13 +137,17 @@ async fn an_encryptor_without_the_settings_starts_with_and_without_servers() {
     let context = Context::load(subject.files.join("shop/shop.toml")).unwrap();
     let client = || Client::lazy(&context, ClientOptions::default()).unwrap();
     let online = encryptor(&client(), &subject).open().await.unwrap();
-    online.seal(b"online").await.unwrap();
+    online.seal_unauthenticated(b"online").await.unwrap();
     drop(online);
     subject.cluster.kill_all();
     let wait = Duration::from_secs(3_600);
     let patient = encryptor(&client(), &subject).start(StartPolicy::ServerThenCache { wait });
     let offline = tokio::time::timeout(TIMEOUT, patient.open()).await.unwrap();
-    offline.unwrap().seal(b"offline").await.unwrap();
+    offline
+        .unwrap()
+        .seal_unauthenticated(b"offline")
+        .await
+        .unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -166,7 +188,7 @@ async fn the_sdk_can_use_what_is_imported_without_a_warning() {
         let decryptor = loader.without_reports().open().await.unwrap();
         let opened = decryptor.open_authenticated(&sealed).await.unwrap();
         assert_eq!(opened.expose(), b"data", "{serial}");
-        let plain = encryptor.seal(b"data").unwrap();
+        let plain = encryptor.seal_unauthenticated(b"data").unwrap();
         assert!(matches!(
             decryptor.open_authenticated(&plain).await,
             Err(DecryptionError::Envelope(EnvelopeError::NotAuthenticated))

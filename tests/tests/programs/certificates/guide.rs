@@ -36,9 +36,9 @@ pub(super) fn rewraps_what_the_sdk_has_encrypted(subject: &Subject) {
     });
     for version in &versions {
         subject.write("renewed.pem", version.chain().to_pem());
-        for seal in [envelope::seal, envelope::seal_authenticated] {
+        for seal in [envelope::seal_unauthenticated, envelope::seal_authenticated] {
             let rewrapped = rewrap(&seal(version.chain(), DATA).unwrap()).unwrap();
-            let opened = envelope::open(versions.iter(), &rewrapped).unwrap();
+            let opened = envelope::open_unauthenticated(versions.iter(), &rewrapped).unwrap();
             assert_eq!(opened.expose(), DATA);
         }
         let mut damaged = envelope::seal_authenticated(version.chain(), DATA).unwrap();

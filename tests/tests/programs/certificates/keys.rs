@@ -289,7 +289,11 @@ async fn imported_encryption_keys_stay_also_if_they_have_expired() {
             "cms -encrypt -binary -aes256 -in plain {name}.crt"
         ));
         assert_eq!(
-            decryptor.open(encrypted.as_bytes()).await.unwrap().expose(),
+            decryptor
+                .open_unauthenticated(encrypted.as_bytes())
+                .await
+                .unwrap()
+                .expose(),
             b"old data"
         );
     }

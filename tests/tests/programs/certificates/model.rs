@@ -181,7 +181,7 @@ impl Model {
                 .unwrap();
             let version = Version {
                 key: in_use.key().to_pem().expose().clone(),
-                data: envelope::seal(in_use.chain(), b"data").unwrap(),
+                data: envelope::seal_unauthenticated(in_use.chain(), b"data").unwrap(),
                 is_retired: false,
             };
             self.versions
@@ -221,7 +221,11 @@ impl Model {
             .filter(|(_, version)| !version.is_retired)
         {
             assert_eq!(
-                decryptor.open(&version.data).await.unwrap().expose(),
+                decryptor
+                    .open_unauthenticated(&version.data)
+                    .await
+                    .unwrap()
+                    .expose(),
                 b"data"
             );
             let installed = wait::until(format!("{fingerprint} at the agent"), TIMEOUT, || async {
@@ -234,7 +238,7 @@ impl Model {
             let pem = installed
                 .await
                 .unwrap_or_else(|error| panic!("{error}\n{}", self.agent.log()));
-            envelope::open(
+            envelope::open_unauthenticated(
                 [&KeyedCertificate::from_pem(&pem, &pem).unwrap()].into_iter(),
                 &version.data,
             )

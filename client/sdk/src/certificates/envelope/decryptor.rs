@@ -1,6 +1,6 @@
 //! Decrypts data with any version of a certificate.
 
-use super::{EnvelopeError, open, open_authenticated};
+use super::{EnvelopeError, open_authenticated, open_unauthenticated};
 use crate::{Secret, certificates::KeyedCertificate};
 
 /// Decrypts data that was encrypted with any version of a certificate, also an expired one.
@@ -20,9 +20,9 @@ impl Decryptor {
     ///
     /// # Errors
     ///
-    /// Returns the errors of [`open()`].
-    pub fn open(&self, envelope: &[u8]) -> Result<Secret, EnvelopeError> {
-        open(self.versions.iter(), envelope)
+    /// Returns the errors of [`open_unauthenticated`].
+    pub fn open_unauthenticated(&self, envelope: &[u8]) -> Result<Secret, EnvelopeError> {
+        open_unauthenticated(self.versions.iter(), envelope)
     }
 
     /// Decrypts an authenticated envelope, and refuses data that someone could have changed.

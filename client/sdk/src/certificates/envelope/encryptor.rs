@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use holdfast_pki::{EncryptionProblem, encryption_problems};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
-use super::{EnvelopeError, seal, seal_authenticated};
+use super::{EnvelopeError, seal_authenticated, seal_unauthenticated};
 use crate::certificates::{CertificateChain, CertificateError};
 
 /// Encrypts data with one version of a certificate, as long as that version is valid.
@@ -32,15 +32,14 @@ impl Encryptor {
         Self { chain }
     }
 
-    /// Encrypts data as an envelope that .NET also reads. The envelope is
-    /// [not authenticated](super#limits), so prefer [`seal_authenticated`](Self::seal_authenticated).
+    /// Encrypts data with AES-256-CBC, for readers such as .NET. [A change of the envelope](super#limits) is not noticed.
     ///
     /// # Errors
     ///
     /// Returns the errors of [`seal_authenticated`](Self::seal_authenticated).
-    pub fn seal(&self, plaintext: &[u8]) -> Result<Vec<u8>, EnvelopeError> {
+    pub fn seal_unauthenticated(&self, plaintext: &[u8]) -> Result<Vec<u8>, EnvelopeError> {
         check(&self.chain, SystemTime::now())?;
-        seal(&self.chain, plaintext)
+        seal_unauthenticated(&self.chain, plaintext)
     }
 
     /// Encrypts data with AES-256-GCM, so that every change of the envelope is noticed. Returns DER; see

@@ -27,11 +27,10 @@
 //!
 //! # Limits
 //!
-//! * **[`seal`] does not authenticate the content.** Anyone who can change an envelope can change its data,
-//!   mostly without an error. Do not tell senders whether their data could be decrypted: from many such
-//!   answers they could learn the data of others. [`seal_authenticated`] writes AuthEnvelopedData
-//!   (RFC 5083) with AES-256-GCM instead, which .NET does not read. Read it with [`open_authenticated`],
-//!   because [`open`] also accepts it after someone has relabelled it as AES-CBC.
+//! * [`seal_authenticated`] writes AuthEnvelopedData (RFC 5083) with AES-256-GCM, which .NET does not read. For such
+//!   programs, [`seal_unauthenticated`] writes AES-256-CBC, and [`open_unauthenticated`] reads their data. Anyone who can
+//!   change such an envelope can change its data, mostly without an error. Do not tell senders whether their data could be
+//!   decrypted: from many such answers they could learn the data of others.
 //! * Anyone with the certificate can encrypt data. If it matters who has written an envelope, sign it.
 //! * A wrong RSA padding and a wrong padding of the content give the same error.
 //! * For .NET (`EnvelopedCms`), use certificates with RSA keys: outside Windows it supports no others. There
@@ -63,9 +62,9 @@ pub use decryptor::Decryptor;
 pub use encryptor::Encryptor;
 pub use error::EnvelopeError;
 pub(super) use open::{Accepted, open_by};
-pub use open::{is_authenticated, open, open_authenticated, recipients};
+pub use open::{is_authenticated, open_authenticated, open_unauthenticated, recipients};
 pub use recipient::Recipient;
-pub use seal::{seal, seal_authenticated};
+pub use seal::{seal_authenticated, seal_unauthenticated};
 
 /// The most data that an envelope holds, in bytes: 1 GiB.
 pub const MAX_PLAINTEXT: usize = 1 << 30;

@@ -12,8 +12,7 @@ use crate::{Secret, certificates::KeyedCertificate};
 /// certificate may have been renewed with the same key. That is impossible for PKCS#1 v1.5, with which a
 /// wrong key is not noticed. If it names several, their results [must not differ](EnvelopeError::Ambiguous).
 ///
-/// It also accepts data that is not authenticated. For data of [`seal_authenticated`](super::seal_authenticated), use
-/// [`open_authenticated`].
+/// It also accepts data that is [not authenticated](super#limits).
 ///
 /// # Errors
 ///
@@ -22,7 +21,7 @@ use crate::{Secret, certificates::KeyedCertificate};
 /// * [`EnvelopeError::NoRecipient`] if it was encrypted for none of the certificates.
 /// * [`EnvelopeError::Damaged`] if the decryption fails.
 /// * [`EnvelopeError::Ambiguous`] if several certificates fit and give different data.
-pub fn open<'c>(
+pub fn open_unauthenticated<'c>(
     certificates: impl Iterator<Item = &'c KeyedCertificate>,
     envelope: &[u8],
 ) -> Result<Secret, EnvelopeError> {
@@ -31,12 +30,12 @@ pub fn open<'c>(
 
 /// Decrypts data that was encrypted with a certificate and AES-GCM, so that every change of the data is noticed.
 ///
-/// An envelope states its own cipher. Whoever can change it can relabel it as AES-CBC, which [`open`] decrypts without
-/// any check of the content.
+/// An envelope states its own cipher. Whoever can change it can relabel it as AES-CBC, which
+/// [`open_unauthenticated`] decrypts without any check of the content.
 ///
 /// # Errors
 ///
-/// Returns the errors of [`open`], and [`EnvelopeError::NotAuthenticated`] if the envelope has another cipher.
+/// Returns the errors of [`open_unauthenticated`], and [`EnvelopeError::NotAuthenticated`] if the envelope has another cipher.
 pub fn open_authenticated<'c>(
     certificates: impl Iterator<Item = &'c KeyedCertificate>,
     envelope: &[u8],
@@ -51,7 +50,7 @@ pub(in crate::certificates) enum Accepted {
     Authenticated,
 }
 
-/// Like [`open`], and returns the certificate that was used.
+/// Like [`open_unauthenticated`], and returns the certificate that was used.
 pub(in crate::certificates) fn open_by<'c>(
     certificates: impl Iterator<Item = &'c KeyedCertificate>,
     accepted: Accepted,
@@ -126,7 +125,7 @@ pub fn recipients(envelope: &[u8]) -> Result<Vec<Recipient>, EnvelopeError> {
     Ok(keys.into_iter().map(EncryptedKey::recipient).collect())
 }
 
-/// Whether [`open`] notices every change of this envelope. [`open_authenticated`] refuses the others.
+/// Whether this envelope is authenticated with AES-GCM. [`open_authenticated`] refuses the others.
 pub fn is_authenticated(envelope: &[u8]) -> Result<bool, EnvelopeError> {
     Ok(encoding::read(envelope)?.mac.is_some())
 }

@@ -15,7 +15,8 @@ use super::{
 };
 use crate::certificates::{CertificateChain, CertificateError};
 
-/// Encrypts data with the first certificate of `chain`. Returns DER.
+/// Encrypts data with the first certificate of `chain` and AES-256-CBC, for readers such as .NET. Returns DER.
+/// [A change of the envelope](super#limits) is not noticed.
 ///
 /// Does not check whether the certificate is valid or meant for encryption: see
 /// [`Encryptor`](super::Encryptor).
@@ -24,7 +25,10 @@ use crate::certificates::{CertificateChain, CertificateError};
 ///
 /// Returns [`EnvelopeError::TooLong`] if the data exceeds 1 GiB, and [`EnvelopeError::Algorithm`] if the
 /// certificate's key cannot encrypt.
-pub fn seal(chain: &CertificateChain, plaintext: &[u8]) -> Result<Vec<u8>, EnvelopeError> {
+pub fn seal_unauthenticated(
+    chain: &CertificateChain,
+    plaintext: &[u8],
+) -> Result<Vec<u8>, EnvelopeError> {
     seal_with(chain, plaintext, |key| {
         Some((content::encrypt(key, plaintext)?, None))
     })
@@ -39,7 +43,7 @@ pub fn seal(chain: &CertificateChain, plaintext: &[u8]) -> Result<Vec<u8>, Envel
 ///
 /// # Errors
 ///
-/// Returns the errors of [`seal`].
+/// Returns the errors of [`seal_unauthenticated`].
 pub fn seal_authenticated(
     chain: &CertificateChain,
     plaintext: &[u8],

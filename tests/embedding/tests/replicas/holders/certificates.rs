@@ -40,10 +40,14 @@ async fn a_member_holds_a_certificate_until_it_is_removed() {
 
     let own = third.client().with_timeout(TIMEOUT).certificates();
     let encryptor = own.live_encryptor(name.clone()).open().await.unwrap();
-    encryptor.seal(b"4711").await.unwrap();
+    encryptor.seal_authenticated(b"4711").await.unwrap();
     client.cluster().remove(third.replica().id()).await.unwrap();
     in_time(third.wait()).await;
-    let why = encryptor.seal(b"late").await.unwrap_err().to_string();
+    let why = encryptor
+        .seal_authenticated(b"late")
+        .await
+        .unwrap_err()
+        .to_string();
     assert!(why.contains("was removed"), "{why}");
     until("the end of its reports", async || {
         reports().await.is_empty()

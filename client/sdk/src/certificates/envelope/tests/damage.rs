@@ -5,8 +5,8 @@ use proptest::{prelude::*, sample::Index};
 
 use super::{
     super::{
-        EnvelopeError, encoding, is_authenticated, open, open_authenticated, recipients, seal,
-        seal_authenticated,
+        EnvelopeError, encoding, is_authenticated, open_authenticated, open_unauthenticated,
+        recipients, seal_authenticated, seal_unauthenticated,
     },
     fixture::CERTIFICATES,
 };
@@ -15,7 +15,7 @@ use super::{
 fn envelopes() -> Vec<Vec<u8>> {
     let certificates = CERTIFICATES.iter();
     certificates
-        .map(|one| seal(one.chain(), b"some data that fills two blocks").unwrap())
+        .map(|one| seal_unauthenticated(one.chain(), b"some data that fills two blocks").unwrap())
         .collect()
 }
 
@@ -23,7 +23,7 @@ fn envelopes() -> Vec<Vec<u8>> {
 fn truncated_envelopes_are_refused() {
     for envelope in envelopes() {
         for length in 0..envelope.len() {
-            let error = open(CERTIFICATES.iter(), &envelope[..length]).unwrap_err();
+            let error = open_unauthenticated(CERTIFICATES.iter(), &envelope[..length]).unwrap_err();
             assert!(
                 matches!(error, EnvelopeError::Format(_)),
                 "{length}: {error}"
@@ -38,7 +38,7 @@ fn a_changed_content_key_is_refused() {
         // The last 78 bytes are the content with its algorithm. The key is before them.
         let mut changed = envelope.clone();
         changed[envelope.len() - 78 - 8] ^= 1;
-        let error = open([certificate].into_iter(), &changed).unwrap_err();
+        let error = open_unauthenticated([certificate].into_iter(), &changed).unwrap_err();
         assert_eq!(error, EnvelopeError::Damaged);
     }
 }
@@ -49,7 +49,7 @@ fn every_change_of_authenticated_content_is_refused() {
     let envelope = seal_authenticated(certificate.chain(), b"some data").unwrap();
     assert!(is_authenticated(&envelope).unwrap() && !is_authenticated(&envelopes()[2]).unwrap());
     let opened = |envelope: &[u8]| {
-        open([certificate].into_iter(), envelope)
+        open_unauthenticated([certificate].into_iter(), envelope)
             .ok()
             .map(|data| data.expose().clone())
     };
@@ -83,7 +83,7 @@ fn authenticated_data_that_is_relabelled_as_cbc_is_refused() {
     assert!(
         relabelled
             .iter()
-            .any(|one| open(certificate(), one).is_ok())
+            .any(|one| open_unauthenticated(certificate(), one).is_ok())
     );
     for one in &relabelled {
         let error = open_authenticated(certificate(), one).unwrap_err();
@@ -94,7 +94,7 @@ fn authenticated_data_that_is_relabelled_as_cbc_is_refused() {
 #[test]
 fn deeply_nested_envelopes_are_refused() {
     for nested in [[0x30, 0x80], [0xA0, 0x80], [0x30, 0x84]] {
-        let error = open(CERTIFICATES.iter(), &nested.repeat(1 << 20)).unwrap_err();
+        let error = open_unauthenticated(CERTIFICATES.iter(), &nested.repeat(1 << 20)).unwrap_err();
         assert!(matches!(error, EnvelopeError::Format(_)), "{error}");
     }
 }
@@ -112,7 +112,7 @@ fn other_formats_are_refused() {
         certificate,
     ];
     for text in texts {
-        let error = open(CERTIFICATES.iter(), text).unwrap_err();
+        let error = open_unauthenticated(CERTIFICATES.iter(), text).unwrap_err();
         assert!(matches!(error, EnvelopeError::Format(_)), "{error}");
         assert_eq!(recipients(text).unwrap_err(), error);
     }
@@ -125,12 +125,12 @@ proptest! {
     #[test]
     fn changed_envelopes_do_not_panic(envelope in changed_envelope()) {
         let _ = recipients(&envelope);
-        let _ = open(CERTIFICATES.iter(), &envelope);
+        let _ = open_unauthenticated(CERTIFICATES.iter(), &envelope);
     }
 
     #[test]
     fn arbitrary_bytes_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
-        let _ = open(CERTIFICATES.iter(), &bytes);
+        let _ = open_unauthenticated(CERTIFICATES.iter(), &bytes);
     }
 }
 

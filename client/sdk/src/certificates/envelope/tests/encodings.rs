@@ -8,7 +8,7 @@ use holdfast_pki::{
 use proptest::{prelude::*, sample::Index};
 
 use super::{
-    super::{open, seal, seal_authenticated},
+    super::{open_unauthenticated, seal_authenticated, seal_unauthenticated},
     fixture::CERTIFICATES,
 };
 use crate::certificates::KeyedCertificate;
@@ -49,7 +49,7 @@ fn envelope_in_ber() -> impl Strategy<Value = (&'static KeyedCertificate, Vec<u8
             let der = if is_authenticated {
                 seal_authenticated(certificate.chain(), DATA)
             } else {
-                seal(certificate.chain(), DATA)
+                seal_unauthenticated(certificate.chain(), DATA)
             };
             let der = der.unwrap();
             let (value, _) = Element::first(&der).unwrap();
@@ -62,7 +62,7 @@ fn envelope_in_ber() -> impl Strategy<Value = (&'static KeyedCertificate, Vec<u8
 proptest! {
     #[test]
     fn every_form_of_ber_is_read((certificate, envelope) in envelope_in_ber()) {
-        let opened = open([certificate].into_iter(), &envelope).unwrap();
+        let opened = open_unauthenticated([certificate].into_iter(), &envelope).unwrap();
         prop_assert_eq!(opened.expose(), DATA);
     }
 }
@@ -70,7 +70,7 @@ proptest! {
 #[test]
 fn text_is_read_in_utf8_and_utf16() {
     let certificate = &CERTIFICATES[0];
-    let der = seal(certificate.chain(), DATA).unwrap();
+    let der = seal_unauthenticated(certificate.chain(), DATA).unwrap();
     let base64 = BASE64_STANDARD.encode(&der);
     let texts = [
         pem("CMS", &der),
@@ -89,7 +89,7 @@ fn text_is_read_in_utf8_and_utf16() {
             marked.encode_utf16().flat_map(u16::to_be_bytes).collect(),
         ];
         for (number, bytes) in encodings.iter().enumerate() {
-            let opened = open([certificate].into_iter(), bytes);
+            let opened = open_unauthenticated([certificate].into_iter(), bytes);
             let opened = opened.unwrap_or_else(|error| panic!("{number} of {text}: {error}"));
             assert_eq!(opened.expose(), DATA);
         }

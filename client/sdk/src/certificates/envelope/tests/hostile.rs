@@ -2,7 +2,10 @@ use cms::cert::x509::spki::{AlgorithmIdentifierOwned, ObjectIdentifier};
 use der::asn1::OctetString;
 
 use super::{
-    super::{EnvelopeError, encoding, open, recipient_info::RecipientInfo, seal, transport},
+    super::{
+        EnvelopeError, encoding, open_unauthenticated, recipient_info::RecipientInfo,
+        seal_unauthenticated, transport,
+    },
     fixture::CERTIFICATES,
 };
 
@@ -27,7 +30,8 @@ fn faulty_pkcs1_padding_does_not_stop_the_decryption() {
 #[test]
 fn too_many_recipients_are_refused() {
     let rsa = &CERTIFICATES[0];
-    let mut envelope = encoding::read(&seal(rsa.chain(), b"data").unwrap()).unwrap();
+    let mut envelope =
+        encoding::read(&seal_unauthenticated(rsa.chain(), b"data").unwrap()).unwrap();
     let Some(RecipientInfo::Transport(recipient)) = envelope.recipients.pop() else {
         unreachable!()
     };
@@ -38,6 +42,6 @@ fn too_many_recipients_are_refused() {
     });
     envelope.recipients = recipients.collect();
     let envelope = encoding::write(envelope).unwrap();
-    let error = open([rsa].into_iter(), &envelope).unwrap_err();
+    let error = open_unauthenticated([rsa].into_iter(), &envelope).unwrap_err();
     assert!(matches!(error, EnvelopeError::Unsupported(_)), "{error}");
 }

@@ -13,9 +13,9 @@ use holdfast_pki::{EncryptionProblem, ber, encryption_problems};
 
 use super::{
     super::{
-        EnvelopeError, encoding, open,
+        EnvelopeError, encoding, open_unauthenticated,
         recipient_info::{KeyTransport, RecipientInfo},
-        seal, transport,
+        seal_unauthenticated, transport,
     },
     fixture::{Algorithm, CERTIFICATES, certificate},
 };
@@ -23,7 +23,8 @@ use crate::certificates::KeyedCertificate;
 
 /// An envelope with PKCS#1 v1.5, as most programs write it. With that, the name alone selects the key.
 fn with_pkcs1(certificate: &KeyedCertificate, adapt: impl FnOnce(&mut KeyTransport)) -> Vec<u8> {
-    let mut message = encoding::read(&seal(certificate.chain(), b"data").unwrap()).unwrap();
+    let mut message =
+        encoding::read(&seal_unauthenticated(certificate.chain(), b"data").unwrap()).unwrap();
     let [RecipientInfo::Transport(recipient)] = &mut message.recipients[..] else {
         unreachable!()
     };
@@ -51,7 +52,7 @@ fn the_key_identifier_of_dotnet_selects_a_certificate() {
         let identifier = digest(&SHA1_FOR_LEGACY_USE_ONLY, bare.key().public_key());
         recipient.recipient = Any::from_der(&ber::encode(0x80, &[identifier.as_ref()])).unwrap();
     });
-    let opened = open(CERTIFICATES.iter().chain([&bare]), &envelope);
+    let opened = open_unauthenticated(CERTIFICATES.iter().chain([&bare]), &envelope);
     assert_eq!(opened.unwrap().expose(), b"data");
 }
 
@@ -68,13 +69,13 @@ fn versions_with_one_serial_number_never_give_other_data() {
     // The wrong key passes for one envelope in 256.
     for _ in 0..10_000 {
         let envelope = with_pkcs1(&right, |_| {});
-        match open([&wrong, &right, &renewed].into_iter(), &envelope) {
+        match open_unauthenticated([&wrong, &right, &renewed].into_iter(), &envelope) {
             Ok(opened) => assert_eq!(opened.expose(), b"data"),
             Err(error) => {
                 assert!(matches!(error, EnvelopeError::Ambiguous { .. }), "{error}");
                 assert!(error.to_string().contains("4711"), "{error}");
-                open([&right, &wrong].into_iter(), &envelope).unwrap_err();
-                let opened = open([&right].into_iter(), &envelope);
+                open_unauthenticated([&right, &wrong].into_iter(), &envelope).unwrap_err();
+                let opened = open_unauthenticated([&right].into_iter(), &envelope);
                 assert_eq!(opened.unwrap().expose(), b"data");
                 return;
             }

@@ -5,7 +5,7 @@ use std::{fs, path::Path, process::Command};
 use tempfile::TempDir;
 
 use super::{
-    super::{EnvelopeError, Recipient, open, recipients, seal},
+    super::{EnvelopeError, Recipient, open_unauthenticated, recipients, seal_unauthenticated},
     fixture::{ALGORITHMS, Algorithm, CERTIFICATES},
 };
 use crate::certificates::KeyedCertificate;
@@ -54,13 +54,13 @@ fn openssl_decrypts_envelopes() {
         };
         for length in [0, 16, large] {
             let plaintext: Vec<u8> = (0..length).map(|index: u32| (index % 251) as u8).collect();
-            let envelope = seal(certificate.chain(), &plaintext).unwrap();
+            let envelope = seal_unauthenticated(certificate.chain(), &plaintext).unwrap();
             let opened = cms(certificate, &envelope, &DECRYPT);
             let opened = opened.unwrap_or_else(|error| panic!("{algorithm:?}: {error}"));
             assert!(opened == plaintext, "{algorithm:?}, {length} bytes");
         }
         let other = algorithm.certificate();
-        let envelope = seal(certificate.chain(), b"data").unwrap();
+        let envelope = seal_unauthenticated(certificate.chain(), b"data").unwrap();
         cms(&other, &envelope, &DECRYPT).unwrap_err();
     }
 }
@@ -125,7 +125,7 @@ fn envelopes_of_openssl_are_decrypted() {
                 let mut arguments = vec!["-encrypt", "-recip", "certificate.pem"];
                 arguments.extend(*options);
                 let envelope = cms(certificate, &plaintext, &arguments).unwrap();
-                let opened = open(CERTIFICATES.iter(), &envelope);
+                let opened = open_unauthenticated(CERTIFICATES.iter(), &envelope);
                 let opened =
                     opened.unwrap_or_else(|error| panic!("{algorithm:?} {options:?}: {error}"));
                 assert!(
@@ -163,7 +163,9 @@ fn one_of_several_recipients_is_enough() {
     assert_eq!(recipients(&envelope).unwrap().len(), 2);
     for one in [rsa, curve] {
         assert_eq!(
-            open([one].into_iter(), &envelope).unwrap().expose(),
+            open_unauthenticated([one].into_iter(), &envelope)
+                .unwrap()
+                .expose(),
             b"data"
         );
     }
@@ -175,7 +177,7 @@ fn other_messages_of_openssl_are_refused_by_name() {
     let rsa = &CERTIFICATES[0];
     let run = |arguments: &[&str]| {
         let message = cms(rsa, b"data", arguments).unwrap();
-        open([rsa].into_iter(), &message).unwrap_err()
+        open_unauthenticated([rsa].into_iter(), &message).unwrap_err()
     };
     let signed = run(&[
         "-sign",
@@ -229,7 +231,7 @@ fn unsupported_algorithms_are_named_in_words() {
         let mut arguments = vec!["-encrypt", "-recip", "certificate.pem"];
         arguments.extend(options.split(' '));
         let envelope = cms(certificate, b"data", &arguments).unwrap();
-        let error = open([certificate].into_iter(), &envelope).unwrap_err();
+        let error = open_unauthenticated([certificate].into_iter(), &envelope).unwrap_err();
         let is_named = words.iter().all(|word| error.to_string().contains(word));
         assert!(
             matches!(error, EnvelopeError::Unsupported(_)) && is_named,
@@ -244,7 +246,12 @@ fn authenticated_envelopes_are_exchanged_with_openssl() {
     for one in &*CERTIFICATES {
         for cipher in ["-aes-128-gcm", "-aes-256-gcm"] {
             let theirs = cms(one, b"data", &["-encrypt", cipher, "certificate.pem"]).unwrap();
-            assert_eq!(open([one].into_iter(), &theirs).unwrap().expose(), b"data");
+            assert_eq!(
+                open_unauthenticated([one].into_iter(), &theirs)
+                    .unwrap()
+                    .expose(),
+                b"data"
+            );
         }
         let ours = super::super::seal_authenticated(one.chain(), b"data").unwrap();
         assert_eq!(cms(one, &ours, &DECRYPT).unwrap(), b"data");
@@ -262,7 +269,7 @@ fn wrong_paddings_of_key_and_content_give_the_same_error() {
         let errors = (1..=40).filter_map(|change| {
             let mut changed = envelope.clone();
             changed[envelope.len() - from_end] ^= change;
-            open([rsa].into_iter(), &changed).err()
+            open_unauthenticated([rsa].into_iter(), &changed).err()
         });
         let errors: Vec<_> = errors.collect();
         assert!(

@@ -12,12 +12,14 @@ fn every_generation_of_a_certificate_decrypts_its_data() {
             .enumerate()
             .map(|(index, one)| {
                 let encryptor = Encryptor::new(one.chain().clone()).unwrap();
-                encryptor.seal(format!("data {index}").as_bytes()).unwrap()
+                encryptor
+                    .seal_unauthenticated(format!("data {index}").as_bytes())
+                    .unwrap()
             })
             .collect();
         let decryptor = Decryptor::new(generations.into());
         for (index, envelope) in envelopes.iter().enumerate() {
-            let opened = decryptor.open(envelope).unwrap();
+            let opened = decryptor.open_unauthenticated(envelope).unwrap();
             assert_eq!(opened.text().unwrap(), format!("data {index}"));
         }
     }
@@ -30,8 +32,11 @@ fn a_certificate_renewed_with_the_same_key_decrypts_older_data() {
         let [old, new] = [(); 2].map(|()| certificate(&key, |_| {}));
         assert_ne!(old.chain().info().serial, new.chain().info().serial);
         let envelope = Encryptor::new(old.chain().clone()).unwrap();
-        let envelope = envelope.seal(b"data").unwrap();
+        let envelope = envelope.seal_unauthenticated(b"data").unwrap();
         let decryptor = Decryptor::new(vec![algorithm.certificate(), new]);
-        assert_eq!(decryptor.open(&envelope).unwrap().expose(), b"data");
+        assert_eq!(
+            decryptor.open_unauthenticated(&envelope).unwrap().expose(),
+            b"data"
+        );
     }
 }

@@ -3,7 +3,7 @@ use proptest::{prelude::*, sample};
 use rcgen::{DnType, DnValue, KeyUsagePurpose, date_time_ymd};
 
 use super::{
-    super::{Decryptor, Encryptor, EnvelopeError, recipients, seal},
+    super::{Decryptor, Encryptor, EnvelopeError, recipients, seal_unauthenticated},
     fixture::{Algorithm, certificate},
 };
 use crate::certificates::CertificateError;
@@ -20,9 +20,12 @@ fn an_expired_certificate_decrypts_but_does_not_encrypt() {
         EnvelopeError::Certificate(CertificateError::Expired { .. })
     );
     assert!(is_expired, "{error}");
-    let envelope = seal(expired.chain(), b"data").unwrap();
+    let envelope = seal_unauthenticated(expired.chain(), b"data").unwrap();
     let decryptor = Decryptor::new(vec![expired]);
-    assert_eq!(decryptor.open(&envelope).unwrap().expose(), b"data");
+    assert_eq!(
+        decryptor.open_unauthenticated(&envelope).unwrap().expose(),
+        b"data"
+    );
 }
 
 #[test]
