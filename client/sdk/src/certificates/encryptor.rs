@@ -47,16 +47,15 @@ impl CertificatesClient {
     /// # Errors
     ///
     /// * [`DecryptionError::Missing`] if there is no such certificate.
-    /// * [`DecryptionError::Envelope`] if the certificate has expired, is not for encryption, or has a private key that
-    ///   [the next renewal drops](EnvelopeError::KeyNotKept).
+    /// * [`DecryptionError::Envelope`] if the certificate has expired, if its key cannot encrypt, if its settings cannot be
+    ///   read, or if [its purpose is not `encryption`](EnvelopeError::KeyNotKept).
     /// * [`DecryptionError::Read`] if no majority answers, or if access is denied.
     pub async fn encryptor(&self, name: &CertificateName) -> Result<Encryptor, DecryptionError> {
-        let found = self.get(name).await?;
-        if let Some(Ok(settings)) = found.as_ref().map(|found| &found.settings) {
-            key_retention::check(name, settings)?;
-        }
-        let chain = found.and_then(|found| found.chain);
-        let chain = chain.ok_or_else(|| DecryptionError::Missing(name.clone()))?;
+        let missing = || DecryptionError::Missing(name.clone());
+        let found = self.get(name).await?.ok_or_else(missing)?;
+        let settings = found.settings.map_err(EnvelopeError::from)?;
+        key_retention::check(name, settings.purpose)?;
+        let chain = found.chain.ok_or_else(missing)?;
         Ok(Encryptor::new(chain.map_err(EnvelopeError::from)?)?)
     }
 
@@ -86,16 +85,16 @@ impl CertificatesClient {
 impl CertificateLoader<CertificateEncryptor> {
     /// Loads the certificate for encryption, and follows its renewals. [`CertificatesClient::live_encryptor`] has an example.
     ///
-    /// The call succeeds if the certificate has expired, or if the cluster has lost a certificate that the cache has had. Only
-    /// encryption fails then.
+    /// The call succeeds if the certificate has expired, if its purpose is not known yet, or if the cluster has lost a
+    /// certificate that the cache has had. Only encryption fails then.
     ///
     /// # Errors
     ///
     /// * [`CertificateLoadError::Missing`] if the cluster has no such certificate.
-    /// * [`CertificateLoadError::NotForEncryption`] if its key or usage does not allow encryption, or if the next renewal drops
-    ///   its private key.
+    /// * [`CertificateLoadError::NotForEncryption`] if its purpose is not `encryption`, or if its key or usage does not allow
+    ///   encryption.
     /// * [`CertificateLoadError::Unusable`] if the certificate cannot be read.
-    /// * [`CertificateLoadError::Denied`] if the cluster denies access.
+    /// * [`CertificateLoadError::Denied`] if the cluster denies the certificate or its settings.
     /// * [`CertificateLoadError::Read`] if neither a server nor the cache delivers the certificate.
     pub async fn open(self) -> Result<CertificateEncryptor, CertificateLoadError> {
         self.load().await
@@ -119,7 +118,7 @@ impl CertificateLoader<CertificateEncryptor> {
             // Also if the start fails, because the cluster may have lost the whole certificate.
             remember(&name, live.mirror(), &mut keys).await;
             keys.review_at_start(live.mirror()).await;
-            let retention = KeyRetention::open(source, live.mirror().origin()).await;
+            let retention = KeyRetention::open(source, live.mirror().origin()).await?;
             let is_kept = retention.check_at_start(source).await;
             let encryptor = live.load().value.clone();
             let trial = encryptor.map(|it| is_kept.and_then(|()| it.seal_authenticated(&[])));
@@ -166,10 +165,11 @@ impl CertificateEncryptor {
     ///
     /// # Errors
     ///
-    /// * [`DecryptionError::Envelope`] if the data exceeds 1 GiB, if the certificate has expired, or if it has become one whose
-    ///   private key the next renewal drops.
+    /// * [`DecryptionError::Envelope`] if the data exceeds 1 GiB, if the certificate has expired, or if it has got another
+    ///   purpose than `encryption`.
     /// * [`DecryptionError::Missing`] if the certificate was destroyed or lost.
-    /// * [`DecryptionError::Read`] if the cluster denies the certificate to this identity.
+    /// * [`DecryptionError::Read`] if the cluster denies the certificate or its settings to this identity, or if its purpose is
+    ///   not known and no majority answers.
     /// * [`DecryptionError::NotMarked`] if the cache cannot note the use of the version during an outage, or if the embedded
     ///   replica has ended.
     ///
@@ -185,7 +185,8 @@ impl CertificateEncryptor {
         Ok(self.current().await?.seal_authenticated(plaintext)?)
     }
 
-    /// A mirror that the cluster refuses may have a version whose private key is gone, so a server decides then.
+    /// A mirror that the cluster refuses may have a version whose private key is gone, so a server decides then. It also does
+    /// while the purpose is not known.
     async fn current(&self) -> Result<Encryptor, DecryptionError> {
         self.marks
             .check_replica()
@@ -195,7 +196,6 @@ impl CertificateEncryptor {
         if mirror.is_reverted() || mirror.is_denied() {
             return self.certificates.encryptor(&self.name).await;
         }
-        self.retention.check()?;
         let is_confirmed = key_marks::is_confirmed(mirror);
         let state = mirror.snapshot();
         let mut version = Arc::clone(&self.live.load());
@@ -206,12 +206,17 @@ impl CertificateEncryptor {
         {
             version = Arc::new(newest);
         }
+        let encryptor = version.value.clone();
+        let encryptor = encryptor.ok_or_else(|| DecryptionError::Missing(self.name.clone()))?;
+        let Some(purpose) = self.retention.purpose() else {
+            return self.certificates.encryptor(&self.name).await;
+        };
+        key_retention::check(&self.name, purpose)?;
         if let Some(id) = id_of(&self.name, &version).filter(|_| !is_confirmed) {
             let marked = self.marks.set(&id).await;
             marked.map_err(|error| DecryptionError::NotMarked(error.to_string()))?;
         }
-        let encryptor = version.value.clone();
-        encryptor.ok_or_else(|| DecryptionError::Missing(self.name.clone()))
+        Ok(encryptor)
     }
 }
 

@@ -4,28 +4,23 @@
 //! because the caches and reports of encryptors are known by the key of the certificate alone.
 
 use std::{
-    sync::{
-        Arc, OnceLock,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
 use tokio::task::JoinSet;
 
 use super::{
-    CertificateName, CertificatePart, CertificatePurpose, CertificateSettings,
-    envelope::EnvelopeError, live::LiveSource,
+    CertificateLoadError, CertificateName, CertificatePart, CertificatePurpose,
+    CertificateSettings, envelope::EnvelopeError, live::LiveSource,
 };
 use crate::{KeptMirror, KeptMirrorError, Mirror, Origin, ReadError, Secret, StartPolicy, Value};
 
 /// Follows the settings of a certificate.
 pub(super) struct KeyRetention {
     name: CertificateName,
-    /// Empty while they cannot be read, as after a start from the cache of an earlier release.
+    /// Empty while they cannot be read, as after a start from a cache that lacks them.
     settings: Arc<OnceLock<Followed>>,
-    /// The revision of the last settings that were accepted.
-    accepted: AtomicU64,
     _task: JoinSet<()>,
 }
 
@@ -35,8 +30,13 @@ struct Followed {
 }
 
 impl KeyRetention {
+    /// Fails only if the cluster denies the settings.
+    ///
     /// `origin` is that of the certificate. A start that has given up on the servers does not wait for them again.
-    pub(super) async fn open(source: &LiveSource, origin: Origin) -> Self {
+    pub(super) async fn open(
+        source: &LiveSource,
+        origin: Origin,
+    ) -> Result<Self, CertificateLoadError> {
         let start = match (origin, source.start) {
             (Origin::Disk, StartPolicy::CacheThenServer { .. }) => CACHE_FIRST,
             (Origin::Disk, _) => StartPolicy::ServerThenCache {
@@ -46,45 +46,40 @@ impl KeyRetention {
         };
         let settings = Arc::new(OnceLock::new());
         let mut task = JoinSet::new();
-        if !load(source, start, &settings).await {
-            let (source, settings) = (source.clone(), Arc::clone(&settings));
-            task.spawn(async move {
-                while !load(&source, CACHE_FIRST, &settings).await {
-                    tokio::time::sleep(RETRY_INTERVAL).await;
-                }
-            });
+        match follow(source, start).await {
+            Ok(followed) => {
+                settings.get_or_init(|| followed);
+            }
+            Err(denial @ KeptMirrorError::Read(ReadError::Denied { .. })) => {
+                return Err(source.error(denial));
+            }
+            Err(_) => {
+                task.spawn(follow_when_possible(source.clone(), Arc::clone(&settings)));
+            }
         }
-        Self {
+        Ok(Self {
             name: source.name.clone(),
             settings,
-            accepted: AtomicU64::new(0),
             _task: task,
-        }
+        })
     }
 
-    /// Like [`check`], with one warning for each change of the settings. Never blocks.
-    pub(super) fn check(&self) -> Result<(), EnvelopeError> {
-        let Some(view) = self.settings.get().map(|it| it.mirror.view()) else {
-            return Ok(());
+    /// Returns the purpose that the settings name, or `None` if they are absent, unreadable or denied. Never blocks.
+    pub(super) fn purpose(&self) -> Option<CertificatePurpose> {
+        let followed = self.settings.get().filter(|it| !it.mirror.is_denied())?;
+        let view = followed.mirror.view();
+        let entry = view.get(self.name.key(CertificatePart::Settings).as_bytes())?;
+        let (Value::Json(json) | Value::Text(json)) = entry.value.as_ref()? else {
+            return None;
         };
-        let Some(entry) = view.get(self.name.key(CertificatePart::Settings).as_bytes()) else {
-            return Ok(());
-        };
-        let revision = entry.modified.get();
-        if self.accepted.load(Ordering::Relaxed) != revision
-            && let Some(Value::Json(json) | Value::Text(json)) = &entry.value
-            && let Ok(settings) = CertificateSettings::from_json(json)
-        {
-            check(&self.name, &settings)?;
-            self.accepted.store(revision, Ordering::Relaxed);
-        }
-        Ok(())
+        Some(CertificateSettings::from_json(json).ok()?.purpose)
     }
 
-    /// Like [`Self::check`], but a refusal needs settings that are as new as those of the servers, if one answers. Otherwise
+    /// Refuses another purpose. That needs settings that are as new as those of the servers, if one answers. Otherwise
     /// a program that prefers its cache would fail at every start, before that cache learns of a repair.
     pub(super) async fn check_at_start(&self, source: &LiveSource) -> Result<(), EnvelopeError> {
-        let Err(refusal) = self.check() else {
+        let check_known = || self.purpose().map_or(Ok(()), |it| check(&self.name, it));
+        let Err(refusal) = check_known() else {
             return Ok(());
         };
         let prefers_cache = matches!(source.start, StartPolicy::CacheThenServer { .. });
@@ -96,55 +91,36 @@ impl KeyRetention {
                 .mirror
                 .wait_for(newest.entry.modified, TIMEOUT)
                 .await;
-            return self.check();
+            return check_known();
         }
         Err(refusal)
     }
 }
 
-/// Refuses a certificate whose key the cluster drops by itself, and warns if the next import drops it.
+/// Refuses a certificate whose successor drops its private key.
 pub(super) fn check(
     name: &CertificateName,
-    settings: &CertificateSettings,
+    purpose: CertificatePurpose,
 ) -> Result<(), EnvelopeError> {
-    if settings.purpose == CertificatePurpose::Encryption {
+    if purpose == CertificatePurpose::Encryption {
         return Ok(());
     }
-    if settings.renews_automatically() {
-        return Err(EnvelopeError::KeyNotKept {
-            name: name.clone(),
-            purpose: settings.purpose,
-        });
-    }
-    tracing::warn!(
-        certificate = %name,
-        purpose = settings.purpose.as_str(),
-        "the next version of this certificate replaces its private key, and the data that is encrypted now becomes \
-         unreadable; import the certificate again with the purpose encryption"
-    );
-    Ok(())
+    let name = name.clone();
+    Err(EnvelopeError::KeyNotKept { name, purpose })
 }
 
-/// Returns whether that was the last attempt.
-async fn load(source: &LiveSource, start: StartPolicy, settings: &OnceLock<Followed>) -> bool {
-    match follow(source, start).await {
-        Ok(followed) => {
-            settings.get_or_init(|| followed);
-            true
+async fn follow_when_possible(source: LiveSource, settings: Arc<OnceLock<Followed>>) {
+    loop {
+        match follow(&source, CACHE_FIRST).await {
+            Ok(followed) => {
+                settings.get_or_init(|| followed);
+                return;
+            }
+            Err(error) => {
+                tracing::debug!(certificate = %source.name, %error, "the settings are not known yet");
+            }
         }
-        // A role may allow the certificate without its settings.
-        Err(KeptMirrorError::Read(ReadError::Denied { message })) => {
-            tracing::warn!(
-                certificate = %source.name,
-                problem = message,
-                "it is unknown whether a renewal keeps the private key of this certificate"
-            );
-            true
-        }
-        Err(error) => {
-            tracing::debug!(certificate = %source.name, %error, "the settings are not known yet");
-            false
-        }
+        tokio::time::sleep(RETRY_INTERVAL).await;
     }
 }
 

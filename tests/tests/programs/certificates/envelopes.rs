@@ -1,20 +1,21 @@
 //! For which certificates of a cluster the SDK encrypts, and what other programs need of them.
 
-use std::{fs::File, time::Duration};
+use std::time::Duration;
 
 use holdfast_client::{
     Client, ClientOptions, Context, StartPolicy,
     certificates::{
-        CertificateEncryptor, CertificateLoadError, CertificateLoader, DecryptionError,
-        envelope::EnvelopeError,
+        CertificateEncryptor, CertificateLoadError, CertificateLoader,
+        CertificatePurpose as Purpose, DecryptionError, envelope::EnvelopeError,
     },
 };
 use holdfast_tests::harness::wait;
-use tracing_subscriber::util::SubscriberInitExt as _;
 
 use super::{Subject, TIMEOUT};
 
 const ISSUE_FOR_TLS: &str = "certificate issue data --dns shop.example --algorithm rsa2048";
+/// The rule that the manual names for a sender.
+const SENDER: &str = "read:certificates/data/";
 
 fn encryptor(client: &Client, subject: &Subject) -> CertificateLoader<CertificateEncryptor> {
     let loader = client
@@ -46,38 +47,17 @@ async fn nothing_is_encrypted_for_a_key_that_a_renewal_drops() {
     let mut subject = Subject::start(1).await;
     let client = subject.cluster.client().await.unwrap();
     let (certificates, name) = (client.certificates(), "data".parse().unwrap());
-    subject.create(
-        "own",
-        "/CN=own",
-        "own",
-        9,
-        "subjectAltName=DNS:shop.example",
-    );
     subject
-        .ok("certificate import data --purpose tls --file own.crt --file own.key")
+        .ok("certificate issue data --purpose encryption --algorithm p256")
         .await;
-    let log = File::create(subject.files.join("log")).unwrap();
-    let _logging = tracing_subscriber::fmt().with_writer(log).set_default();
-    let warnings = || {
-        let log = String::from_utf8(subject.read("log")).unwrap();
-        log.matches("again with the purpose encryption").count()
-    };
     let running = encryptor(&client, &subject).open().await.unwrap();
-    running
-        .seal_unauthenticated(b"only a person replaces it")
-        .await
-        .unwrap();
-    assert_eq!(warnings(), 1);
-    certificates.encryptor(&name).await.unwrap();
-    assert_eq!(warnings(), 2);
+    running.seal_authenticated(b"kept").await.unwrap();
 
+    subject.ok("certificate destroy data --yes").await;
     subject.ok(ISSUE_FOR_TLS).await;
     let is_refused = || async {
-        running
-            .seal_unauthenticated(b"lost")
-            .await
-            .err()
-            .filter(is_not_kept)
+        let sealed = running.seal_authenticated(b"lost").await;
+        sealed.err().filter(is_not_kept)
     };
     wait::until("a refusal", TIMEOUT, is_refused).await.unwrap();
     drop(running);
@@ -118,36 +98,69 @@ async fn a_refusal_in_the_cache_ends_when_the_purpose_is_repaired() {
         .open()
         .await
         .unwrap()
-        .seal_unauthenticated(b"kept")
+        .seal_authenticated(b"kept")
         .await
         .unwrap();
 }
 
-/// Earlier releases have neither cached the settings nor needed the right to read them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_encryptor_without_the_settings_starts_with_and_without_servers() {
+async fn only_the_purpose_encryption_encrypts_also_if_a_person_replaces_the_certificate() {
+    let subject = Subject::start(1).await;
+    let certificates = subject.cluster.client().await.unwrap().certificates();
+    subject
+        .ok("certificate issue own --purpose encryption --algorithm p256")
+        .await;
+    let own = "own".parse().unwrap();
+    let own = certificates.reveal(&own, "test").await.unwrap().unwrap();
+    for purpose in [Purpose::Tls, Purpose::Signing, Purpose::Encryption] {
+        let name = purpose.as_str().parse().unwrap();
+        let imported = certificates.import(&name, &own, Some(purpose), "");
+        imported.await.unwrap();
+        let once = certificates.encryptor(&name).await;
+        let live = certificates.live_encryptor(name).open().await;
+        if purpose == Purpose::Encryption {
+            once.unwrap().seal_authenticated(b"kept").unwrap();
+            live.unwrap().seal_authenticated(b"kept").await.unwrap();
+        } else {
+            assert!(is_not_kept(&once.unwrap_err()));
+            assert_is_refused(live);
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nothing_is_encrypted_while_the_purpose_is_unknown() {
     let mut subject = Subject::start(1).await;
     for line in [
         "certificate issue data --purpose encryption --algorithm p256",
-        "role set shop --allow read:certificates/data/certificate",
+        "role set shop --allow read:certificates/data/ --deny read:certificates/data/settings",
         "identity issue shop --role shop --out shop",
     ] {
         subject.ok(line).await;
     }
     let context = Context::load(subject.files.join("shop/shop.toml")).unwrap();
     let client = || Client::lazy(&context, ClientOptions::default()).unwrap();
-    let online = encryptor(&client(), &subject).open().await.unwrap();
-    online.seal_unauthenticated(b"online").await.unwrap();
-    drop(online);
+    match encryptor(&client(), &subject).open().await {
+        Err(CertificateLoadError::Denied { rule, .. }) => assert_eq!(rule, SENDER),
+        other => panic!("{other:?}"),
+    }
+
+    // The cache now has the certificate, but not its settings.
+    subject.ok(&format!("role set shop --allow {SENDER}")).await;
     subject.cluster.kill_all();
-    let wait = Duration::from_secs(3_600);
-    let patient = encryptor(&client(), &subject).start(StartPolicy::ServerThenCache { wait });
-    let offline = tokio::time::timeout(TIMEOUT, patient.open()).await.unwrap();
-    offline
-        .unwrap()
-        .seal_unauthenticated(b"offline")
-        .await
-        .unwrap();
+    let impatient = client().with_timeout(Duration::from_secs(2));
+    let running = encryptor(&impatient, &subject).open().await.unwrap();
+    let error = running.seal_authenticated(b"lost").await.unwrap_err();
+    assert!(matches!(error, DecryptionError::Read(_)), "{error}");
+
+    subject.cluster.run(0).unwrap();
+    let encrypts = || async { running.seal_authenticated(b"kept").await.ok() };
+    wait::until("an envelope", TIMEOUT, encrypts).await.unwrap();
+    drop(running);
+    drop(encryptor(&client(), &subject).open().await.unwrap());
+    subject.cluster.kill_all();
+    let offline = encryptor(&client(), &subject).open().await.unwrap();
+    offline.seal_authenticated(b"kept").await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -63,10 +63,10 @@ pub enum EnvelopeError {
          private key; fetch it again from its source"
     )]
     Damaged,
-    /// The cluster renews the certificate by itself, and then drops its private key.
+    /// The certificate's purpose is not `encryption`, so the cluster drops its private key with the next version.
     #[error(
-        "the certificate {name} has the purpose {} and renews automatically, so the next renewal drops the key that \
-         would decrypt the data; issue a separate certificate with the purpose encryption",
+        "the certificate {name} has the purpose {}, so its next version drops the key that would decrypt the data; \
+         issue a separate certificate with the purpose encryption, or import this one again with that purpose",
         purpose.as_str()
     )]
     KeyNotKept {

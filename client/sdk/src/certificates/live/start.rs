@@ -167,7 +167,7 @@ impl LiveSource {
         }
     }
 
-    fn error(&self, error: KeptMirrorError) -> CertificateLoadError {
+    pub(in crate::certificates) fn error(&self, error: KeptMirrorError) -> CertificateLoadError {
         let name = self.name.clone();
         match error {
             KeptMirrorError::Read(ReadError::Denied { message }) => CertificateLoadError::Denied {
