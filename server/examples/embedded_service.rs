@@ -30,7 +30,6 @@ use holdfast_server::client::{Client, Config, Revision, SaveError, Secret, Write
 use holdfast_server::client::{ReadError, Reason, transit::TransitKey};
 use holdfast_server::{Embedded, Health, Node};
 use hyper_util::{rt::TokioIo, rt::TokioTimer, service::TowerToHyperService};
-use rustls::{ServerConfig, crypto::aws_lc_rs};
 use serde_json::json;
 use tokio::{net::TcpListener, time};
 
@@ -131,11 +130,7 @@ async fn serve(address: &str, shop: &Shop, password: &str) -> anyhow::Result<()>
         .route("/greeting", get(greeting))
         .route("/ready", get(ready))
         .with_state(shop.clone());
-    let tls = ServerConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
-        .with_safe_default_protocol_versions()?
-        .with_no_client_auth()
-        .with_cert_resolver(Arc::new(shop.certificate.clone()));
-    let tls = tokio_rustls::TlsAcceptor::from(Arc::new(tls));
+    let tls = tokio_rustls::TlsAcceptor::from(Arc::new(shop.certificate.server_config()));
     let mut listener = TcpListener::bind(address).await?;
     println!("serving at https://{address}");
     loop {

@@ -10,7 +10,6 @@ use holdfast_client::{
     certificates::{CertificateDecryptor, CertificateEncryptor},
     transit::TransitKey,
 };
-use rustls::{ServerConfig, crypto::aws_lc_rs};
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader},
     net::{TcpListener, TcpStream},
@@ -43,10 +42,7 @@ impl Service {
         let decryptor = certificates.decryptor("billing-data".parse()?, "billing runs");
         let web = client.tls_certificate("billing-web".parse()?);
 
-        let tls = ServerConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
-            .with_safe_default_protocol_versions()?
-            .with_no_client_auth()
-            .with_cert_resolver(Arc::new(web.cache("cache").open().await?));
+        let tls = web.cache("cache").open().await?.server_config();
         Ok(Self {
             settings: settings.cache("cache").open().await?,
             key: key.cache("cache").open().await?,

@@ -17,7 +17,6 @@ use hyper_util::{
     server::conn::auto::Builder,
     service::TowerToHyperService,
 };
-use rustls::{ServerConfig, crypto::aws_lc_rs};
 use serde_json::json;
 use tokio::{net::TcpListener, time::timeout};
 use tokio_rustls::TlsAcceptor;
@@ -42,10 +41,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     };
     // As text, since `main` would print the fields of the error.
     let certificate = certificate.open().await.map_err(|e| e.to_string())?;
-    let tls = ServerConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
-        .with_safe_default_protocol_versions()?
-        .with_no_client_auth()
-        .with_cert_resolver(Arc::new(certificate.clone()));
+    let tls = certificate.server_config();
     let router = Router::new()
         .route("/", get(status_page))
         .with_state(certificate);

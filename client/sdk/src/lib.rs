@@ -152,7 +152,7 @@ pub use kv::{
 pub use mirror::Mirror;
 pub use options::{ClientOptions, Expected, PutOptions, RangeOptions};
 pub use reason::Reason;
-/// The version of rustls whose traits the [`certificates`] implement.
+/// The version of rustls for which the [`certificates`] return configurations.
 ///
 /// It speaks TLS 1.3. For TLS 1.2, also depend on rustls yourself, with its default features.
 #[doc(no_inline)]

@@ -38,6 +38,7 @@ mod removal;
 #[cfg(feature = "hsm")]
 mod security_module;
 mod tls_certificate;
+mod tls_config;
 mod trusted_roots;
 mod versions;
 

@@ -32,21 +32,13 @@ use crate::{CacheStatus, Client, mirror::MirrorSnapshot};
 /// Handshakes never block. Clones share the certificate; updates stop when the last one is dropped.
 ///
 /// ```no_run
-/// use std::sync::Arc;
-///
-/// use holdfast_client::rustls::{ServerConfig, crypto::aws_lc_rs};
-///
 /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
 /// let certificate = client
 ///     .tls_certificate("web".parse()?)
 ///     .cache("/var/lib/web/certificate")
 ///     .open()
 ///     .await?;
-/// let provider = Arc::new(aws_lc_rs::default_provider());
-/// let server = ServerConfig::builder_with_provider(provider)
-///     .with_safe_default_protocol_versions()?
-///     .with_no_client_auth()
-///     .with_cert_resolver(Arc::new(certificate));
+/// let server: holdfast_client::rustls::ServerConfig = certificate.server_config();
 /// # Ok(()) }
 /// ```
 #[derive(Clone)]
@@ -78,16 +70,9 @@ impl Client {
     /// # Examples
     ///
     /// ```no_run
-    /// use std::sync::Arc;
-    ///
-    /// use holdfast_client::rustls::{ServerConfig, crypto::aws_lc_rs};
-    ///
     /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
     /// let certificate = client.tls_certificate("web".parse()?).open().await?;
-    /// let server = ServerConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
-    ///     .with_safe_default_protocol_versions()?
-    ///     .with_no_client_auth()
-    ///     .with_cert_resolver(Arc::new(certificate));
+    /// let server: holdfast_client::rustls::ServerConfig = certificate.server_config();
     /// # Ok(()) }
     /// ```
     pub fn tls_certificate(&self, name: CertificateName) -> CertificateLoader<TlsCertificate> {

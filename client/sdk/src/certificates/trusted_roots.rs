@@ -32,27 +32,19 @@ use crate::{CacheStatus, Client, mirror::MirrorSnapshot};
 /// ones are trusted while a CA is replaced. rustls' own verifiers decide, and are rebuilt after each
 /// change. Roots that cannot be read are ignored, and the previous ones stay in use.
 ///
-/// A resumed session is not verified again. If a removed root must lose its effect at once, disable
-/// session resumption.
+/// Take the configuration for rustls from [`client_config`](Self::client_config),
+/// [`mutual_client_config`](Self::mutual_client_config) or
+/// [`TlsCertificate::mutual_server_config`](super::TlsCertificate::mutual_server_config). If you pass the roots to a builder
+/// of rustls yourself, turn off resumption, because rustls does not ask its verifier about a resumed session.
 ///
 /// Handshakes never block. Clones share the roots; updates stop when the last one is dropped.
 ///
 /// ```no_run
-/// use std::sync::Arc;
-///
-/// use holdfast_client::rustls::{ClientConfig, ServerConfig, crypto::aws_lc_rs};
-///
 /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
-/// let roots = Arc::new(client.trusted_roots("service-ca".parse()?).open().await?);
-/// let provider = Arc::new(aws_lc_rs::default_provider());
-/// let connects = ClientConfig::builder_with_provider(provider.clone())
-///     .with_safe_default_protocol_versions()?
-///     .dangerous()
-///     .with_custom_certificate_verifier(roots.clone())
-///     .with_no_client_auth();
-/// let serves = ServerConfig::builder_with_provider(provider)
-///     .with_safe_default_protocol_versions()?
-///     .with_client_cert_verifier(roots);
+/// let roots = client.trusted_roots("service-ca".parse()?).open().await?;
+/// let certificate = client.tls_certificate("web".parse()?).open().await?;
+/// let connects = roots.mutual_client_config(&certificate);
+/// let serves = certificate.mutual_server_config(&roots);
 /// # Ok(()) }
 /// ```
 #[derive(Clone)]
@@ -105,17 +97,9 @@ impl Client {
     /// # Examples
     ///
     /// ```no_run
-    /// use std::sync::Arc;
-    ///
-    /// use holdfast_client::rustls::{ClientConfig, crypto::aws_lc_rs};
-    ///
     /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
     /// let roots = client.trusted_roots("service-ca".parse()?).open().await?;
-    /// let tls = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
-    ///     .with_safe_default_protocol_versions()?
-    ///     .dangerous() // rustls' own verifier still checks each certificate
-    ///     .with_custom_certificate_verifier(Arc::new(roots))
-    ///     .with_no_client_auth();
+    /// let tls: holdfast_client::rustls::ClientConfig = roots.client_config();
     /// # Ok(()) }
     /// ```
     pub fn trusted_roots(&self, name: CertificateName) -> CertificateLoader<TrustedRoots> {

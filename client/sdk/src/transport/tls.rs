@@ -10,6 +10,7 @@ use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error, NamedGroup,
     RootCertStore, SignatureScheme,
     client::{
+        Resumption,
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
         verify_server_cert_signed_by_trust_anchor,
     },
@@ -42,7 +43,7 @@ pub(crate) fn client_config(context: &Context) -> Result<Arc<ClientConfig>, Conn
     let key = PrivateKeyDer::from_pem_slice(&context.key).map_err(|e| invalid_key(&e))?;
 
     let config = builder(&context.cluster, roots, Vec::new()).with_client_auth_cert(chain, key);
-    Ok(with_http2(config.map_err(|e| invalid_key(&e))?))
+    Ok(complete(config.map_err(|e| invalid_key(&e))?))
 }
 
 /// Whether the key of a certificate has one of these digests.
@@ -55,7 +56,7 @@ pub(crate) fn is_pinned(der: &CertificateDer<'_>, pins: &[[u8; 32]]) -> bool {
 /// The TLS configuration of a client that has no certificate yet, and knows the CA by the hash of its key.
 #[cfg(feature = "identities")]
 pub(crate) fn pinned_config(cluster: &str, pins: &[[u8; 32]]) -> Arc<ClientConfig> {
-    with_http2(builder(cluster, RootCertStore::empty(), pins.to_vec()).with_no_client_auth())
+    complete(builder(cluster, RootCertStore::empty(), pins.to_vec()).with_no_client_auth())
 }
 
 fn builder(
@@ -88,8 +89,10 @@ fn provider() -> CryptoProvider {
     provider
 }
 
-fn with_http2(mut config: ClientConfig) -> Arc<ClientConfig> {
+fn complete(mut config: ClientConfig) -> Arc<ClientConfig> {
     config.alpn_protocols = vec![b"h2".to_vec()];
+    // Nodes offer no sessions. A server that does would not be verified again after its certificate has expired.
+    config.resumption = Resumption::disabled();
     Arc::new(config)
 }
 

@@ -13,10 +13,11 @@ use holdfast_client::{
         TlsCertificate, TrustedRoots,
     },
 };
-use rustls::{ClientConfig, ServerConfig, client::Resumption};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use crate::{fake::Cluster, wait_until};
+
+mod resumption;
 
 struct Pair {
     certificate: &'static str,
@@ -79,21 +80,8 @@ async fn roots(client: &Client) -> Result<TrustedRoots, CertificateLoadError> {
 /// Mutual authentication with the same certificate and the same roots on both sides. Returns the
 /// fingerprint that the client received.
 async fn handshake(certificate: &TlsCertificate, roots: &TrustedRoots) -> Result<String, String> {
-    let (certificate, roots) = (Arc::new(certificate.clone()), Arc::new(roots.clone()));
-    let server =
-        ServerConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into())
-            .with_safe_default_protocol_versions()
-            .unwrap()
-            .with_client_cert_verifier(roots.clone())
-            .with_cert_resolver(certificate.clone());
-    let mut client =
-        ClientConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into())
-            .with_safe_default_protocol_versions()
-            .unwrap()
-            .dangerous()
-            .with_custom_certificate_verifier(roots)
-            .with_client_cert_resolver(certificate);
-    client.resumption = Resumption::disabled();
+    let server = certificate.mutual_server_config(roots);
+    let client = roots.mutual_client_config(certificate);
     let (near, far) = tokio::io::duplex(64 * 1024);
     let connector = TlsConnector::from(Arc::new(client));
     let (connected, accepted) = tokio::join!(

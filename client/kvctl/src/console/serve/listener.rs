@@ -43,13 +43,7 @@ pub(super) async fn bind(settings: &Settings) -> Result<TcpListener, CommandErro
 
 /// Never returns. Dropping it closes the connections.
 pub(super) async fn serve(listener: TcpListener, certificate: TlsCertificate, site: Arc<Site>) {
-    let crypto = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let config = rustls::ServerConfig::builder_with_provider(crypto)
-        .with_safe_default_protocol_versions()
-        .expect("the provider supports the default versions")
-        .with_no_client_auth()
-        .with_cert_resolver(Arc::new(certificate));
-    let acceptor = TlsAcceptor::from(Arc::new(config));
+    let acceptor = TlsAcceptor::from(Arc::new(certificate.server_config()));
     let (mut limits, mut connections) = (Limits::default(), JoinSet::new());
     loop {
         let accepted = tokio::select! {
