@@ -165,11 +165,13 @@ async fn a_restored_node_waits_for_a_majority_and_reports_the_missing_rest() {
     let missing = format!("{} is in the list", site.addresses[2]);
     let status = kvctl("status").await.stdout;
     assert!(status.contains(&missing), "{status}");
-    assert!(!status.contains("no problems\n"), "{status}");
+    assert!(!status.contains("no problems"), "{status}");
+    let impatient = kvctl("status --wait healthy --timeout 3s").await;
+    impatient.fails(1, &[&missing]);
 
     let _last = site.start(2);
     site.until_probe_says(2, 0, "is ready").await;
-    let status = kvctl("status").await.stdout;
+    let status = kvctl("status --wait healthy --timeout 60s").await.success();
     assert!(!status.contains("is in the list"), "{status}");
 }
 

@@ -34,6 +34,8 @@ pub(super) fn problems(status: &v1::StatusResponse) -> Vec<Finding> {
         }
     }
     findings.extend(super::replication::problems(status, &findings));
+    findings.extend(recovered_elsewhere(status));
+    findings.extend(not_joined(status));
     findings.extend(at_risk);
     findings
 }
@@ -59,7 +61,6 @@ pub(super) fn risks(status: &v1::StatusResponse) -> Vec<Finding> {
         .collect();
     findings.extend(versions(status));
     findings.extend(keys(status));
-    findings.extend(recovered_elsewhere(status));
     if voters(status).count() == 2 {
         findings.push(Finding::new(
             "two-voters",
@@ -130,6 +131,24 @@ fn split(name: &str, row: &v1::MemberStatus) -> Option<Finding> {
         "kvctl member list",
     );
     (!problem.is_empty()).then_some(finding)
+}
+
+/// Listed addresses without a member. One node with such a list is enough.
+fn not_joined(status: &v1::StatusResponse) -> Vec<Finding> {
+    let reports = rows(status).filter_map(|(_, row)| row.report.as_ref());
+    let addresses = BTreeSet::from_iter(reports.flat_map(|report| &report.not_joined));
+    let finding = |address: &String| {
+        Finding::new(
+            "replica-missing",
+            Warning,
+            address,
+            format!(
+                "{address} is in the list of the replicas, but is no member, so the data has fewer copies than the list says"
+            ),
+            "start its replica with an empty folder, or take it off all lists",
+        )
+    };
+    addresses.into_iter().map(finding).collect()
 }
 
 /// A removed member cannot stop the cluster, because its disk may be in the wrong hands.

@@ -16,7 +16,6 @@ pub(super) fn findings(status: &v1::StatusResponse) -> Vec<Finding> {
         if let Some(report) = &row.report {
             findings.extend(ignored(&member.name, report));
             findings.extend(other_secret(&member.name, report));
-            findings.extend(report.not_joined.iter().map(|it| not_joined(it)));
         }
         if reports().any(|report| report.unlisted.contains(&member.id)) {
             findings.push(unlisted(member));
@@ -45,18 +44,6 @@ fn other_secret(name: &str, report: &v1::NodeReport) -> Option<Finding> {
     let solution = "start all replicas with the same cluster secret";
     let finding = Finding::new("secret-differs", Warning, name, description, solution);
     (!report.other_secret.is_empty()).then_some(finding)
-}
-
-fn not_joined(address: &str) -> Finding {
-    Finding::new(
-        "replica-missing",
-        Warning,
-        address,
-        format!(
-            "{address} is in the list of the replicas, but is no member, so the data has fewer copies than the list says"
-        ),
-        "start its replica with an empty folder, or take it off all lists",
-    )
 }
 
 fn unlisted(v1::Member { name, address, .. }: &v1::Member) -> Finding {

@@ -85,6 +85,26 @@ fn a_voter_that_has_not_caught_up_holds_up_scripts_before_it_is_a_finding() {
 }
 
 #[test]
+fn replicas_that_are_not_one_whole_cluster_are_a_problem() {
+    let problems = |reporting: usize, change: fn(&mut v1::NodeReport)| {
+        let mut status = healthy(3);
+        let rows = status.members.iter_mut().take(reporting);
+        rows.map(report).for_each(change);
+        Vec::from_iter(nodes::problems(&status).iter().map(|finding| finding.id))
+    };
+    assert_eq!(
+        problems(1, |it| it.list_problem.push('x')),
+        ["replicas-split"]
+    );
+    for reporting in 1..=3 {
+        let missing = problems(reporting, |it| it.not_joined.push("n4:7101".to_owned()));
+        assert_eq!(missing, ["replica-missing"]);
+        let recovered = problems(reporting, |it| it.recovered_elsewhere.push('x'));
+        assert_eq!(recovered, ["recovered-elsewhere"]);
+    }
+}
+
+#[test]
 fn each_problem_of_a_node_has_its_own_id() {
     let one = |change| ids(3, 1, change);
     assert_eq!(one(|row| row.lag = 10_001), ["node-lagging"]);
