@@ -1,6 +1,7 @@
 //! The status of the sets, and everything that reports it: the fleet list of the cluster, systemd and the HTTP
 //! port.
 
+mod acceptance;
 mod fleet;
 mod health;
 mod http;

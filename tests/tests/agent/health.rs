@@ -1,12 +1,21 @@
 //! Health, readiness and metrics of `kvagent run` over HTTP, and its notices to systemd.
 
-use std::{fs, os::unix::net::UnixDatagram, path::Path, time::Duration};
+use std::{
+    fs,
+    os::unix::net::UnixDatagram,
+    path::Path,
+    time::{Duration, SystemTime},
+};
 
 use holdfast_client::Client;
-use holdfast_tests::harness::{
-    Agent, Cluster, ClusterOptions, Process, binaries, http, ports,
-    program::{kvd, run},
-    wait,
+use holdfast_server::internal::identity::{CertificateAuthority, NodeKey, authority::to_pem};
+use holdfast_tests::{
+    harness::{
+        Agent, Cluster, ClusterOptions, Process, binaries, http, ports,
+        program::{kvd, run},
+        wait,
+    },
+    operator::Operator,
 };
 use rustix::process::Signal;
 
@@ -97,7 +106,12 @@ async fn another_cluster_ends_readiness_but_silence_does_not() {
     let mut command = std::process::Command::new(binaries::kvd());
     let mut other =
         Process::spawn(command.args(["run", "--dir", dir]), &folder.join("log")).unwrap();
-    let refused = ["503 ", "another cluster", "restore a backup"];
+    let refused = [
+        "503 ",
+        "another cluster",
+        "restore a backup",
+        "new identity",
+    ];
     page(&listen, "/readyz", &refused).await;
     agent.kill();
     agent.start().unwrap();
@@ -107,6 +121,62 @@ async fn another_cluster_ends_readiness_but_silence_does_not() {
 
     other.kill();
     cluster.run(0).unwrap();
+    page(&listen, "/readyz", &["200 OK"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_revoked_agent_is_not_ready_until_it_has_a_new_identity() {
+    let (cluster, client) = one_node().await;
+    crate::put(&client, &[("web/text", "old")]).await;
+    let operator = Operator::of(&cluster);
+    operator.ok("role set web --allow read:web/").await;
+    let first = operator.create("identity issue first --role web").await;
+    let second = operator.create("identity issue second --role web").await;
+    let (mut agent, listen) = agent(&cluster, SETTINGS);
+    let settings = SETTINGS.replace("LISTEN", &listen);
+    agent.set(&first.context, &settings).unwrap();
+    agent.start().unwrap();
+    page(&listen, "/readyz", &["200 OK"]).await;
+
+    operator.ok("identity revoke first --yes").await;
+    crate::put(&client, &[("web/text", "new")]).await;
+    let refused = ["503 ", "revoked", "a new identity"];
+    page(&listen, "/readyz", &refused).await;
+    agent.kill();
+    agent.start().unwrap();
+    let first_answer = page(&listen, "/readyz", &[]).await;
+    assert!(first_answer.contains("503 "), "{first_answer}");
+    page(&listen, "/readyz", &refused).await;
+    assert_eq!(agent.read("web/current/file"), "old");
+
+    agent.kill();
+    agent.set(&second.context, &settings).unwrap();
+    agent.start().unwrap();
+    page(&listen, "/readyz", &["200 OK"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_agent_is_not_ready_while_its_certificate_is_beyond_renewal() {
+    let (cluster, client) = one_node().await;
+    crate::put(&client, &[("web/text", "old")]).await;
+    let (mut agent, listen) = agent(&cluster, SETTINGS);
+    agent.start().unwrap();
+    page(&listen, "/readyz", &["200 OK"]).await;
+    agent.kill();
+
+    let read = |file| fs::read_to_string(cluster.dir(0).join(file)).unwrap();
+    let authority = CertificateAuthority::load(&read("tls/ca.crt"), &read("tls/ca.key")).unwrap();
+    let key = NodeKey::from_pem(&read("context/admin.key")).unwrap();
+    let day = Duration::from_secs(24 * 60 * 60);
+    let issued = SystemTime::now() - 100 * day;
+    let expired = authority.sign_client_for("admin", &key.public_key(), issued, day);
+    let valid = read("context/admin.crt");
+    let file = cluster.dir(0).join("context/admin.crt");
+    fs::write(&file, to_pem(&expired.unwrap())).unwrap();
+    agent.start().unwrap();
+    page(&listen, "/readyz", &["503 ", "expired", "a new identity"]).await;
+
+    fs::write(&file, valid).unwrap();
     page(&listen, "/readyz", &["200 OK"]).await;
 }
 

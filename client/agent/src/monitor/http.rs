@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `/metrics` | metrics of the sets in the Prometheus text format |
 //! | `/healthz` | 200 while the process responds, and a line for each certificate |
-//! | `/readyz` | 200 if all sets are installed, no hook fails and no other cluster answers; otherwise 503 with a line for each problem |
+//! | `/readyz` | 200 if all sets are installed, no hook fails and the cluster does not refuse the agent; otherwise 503 with a line for each problem |
 //! | `/services/NAME` | 200 if this node holds the service and it is healthy; otherwise 503 |
 //!
 //! Plain HTTP without authentication, as in `kvd`. Responses contain no keys and values,
@@ -21,15 +21,19 @@ use axum::{
     routing::get,
 };
 use holdfast_os::net;
-use tokio::sync::oneshot;
+use tokio::{
+    sync::{oneshot, watch},
+    task::JoinSet,
+};
 
 use self::metrics::Metrics;
-use super::Health;
+use super::{Health, acceptance::Acceptance};
 use crate::{error::CommandError, service::Activities, settings::HttpSettings, values::MirrorPool};
 
 /// The running HTTP server. Dropping it stops it.
 pub(crate) struct HttpServer {
     _stop: oneshot::Sender<()>,
+    _asking: JoinSet<()>,
 }
 
 /// Why the HTTP server cannot be started.
@@ -55,7 +59,10 @@ impl HttpServer {
         let listener = net::listen(&settings.listen).await.map_err(failed)?;
         let address = listener.local_addr().map_err(failed)?;
         let (stop, stopped) = oneshot::channel();
-        let router = router(health, mirrors, services);
+        let (answer, acceptance) = watch::channel(Acceptance::NotAsked);
+        let mut asking = JoinSet::new();
+        asking.spawn(Acceptance::follow(Arc::clone(&mirrors), answer));
+        let router = router(health, mirrors, acceptance, services);
         tokio::spawn(async move {
             let server = axum::serve(listener, router).with_graceful_shutdown(async {
                 // Returns an error if the sender was dropped, which also stops the server.
@@ -66,7 +73,10 @@ impl HttpServer {
             }
         });
         tracing::info!(%address, "serving health and metrics");
-        Ok(Self { _stop: stop })
+        Ok(Self {
+            _stop: stop,
+            _asking: asking,
+        })
     }
 }
 
@@ -80,10 +90,16 @@ impl From<HttpError> for CommandError {
 struct Shared {
     health: Health,
     mirrors: Arc<MirrorPool>,
+    acceptance: watch::Receiver<Acceptance>,
     metrics: Arc<Metrics>,
 }
 
-fn router(health: Health, mirrors: Arc<MirrorPool>, services: Activities) -> Router {
+fn router(
+    health: Health,
+    mirrors: Arc<MirrorPool>,
+    acceptance: watch::Receiver<Acceptance>,
+    services: Activities,
+) -> Router {
     let metrics = Arc::new(Metrics::new(health.clone()));
     Router::new()
         .route(
@@ -116,6 +132,7 @@ fn router(health: Health, mirrors: Arc<MirrorPool>, services: Activities) -> Rou
         .with_state(Shared {
             health,
             mirrors,
+            acceptance,
             metrics,
         })
 }
@@ -130,6 +147,8 @@ fn readiness(shared: &Shared) -> (StatusCode, String) {
     let mut not_ready = shared.health.not_ready();
     if shared.mirrors.meets_other_cluster() {
         not_ready.push(OTHER_CLUSTER.to_owned());
+    } else if let Some(problem) = shared.acceptance.borrow().problem() {
+        not_ready.push(problem.to_owned());
     }
     match not_ready.as_slice() {
         [] => (StatusCode::OK, "ok\n".to_owned()),
@@ -137,6 +156,7 @@ fn readiness(shared: &Shared) -> (StatusCode, String) {
     }
 }
 
-const OTHER_CLUSTER: &str = "only a server of another cluster answers, so the agent keeps its last state and gets no changes; \
-    start the nodes of the agent's cluster; if that cluster is lost, restore a backup with `kvd restore --keep-identity`, \
-    or give the agent an identity of the new cluster and an empty state";
+/// After the retirement of the agent's CA, its own cluster looks like another one.
+const OTHER_CLUSTER: &str = "only a server of another cluster or CA answers, so the agent keeps its last state and gets no changes; \
+    if its CA was retired, give the agent a new identity; otherwise start the nodes of its cluster; if that cluster is lost, \
+    restore a backup with `kvd restore --keep-identity`, or give the agent a new identity and an empty state";

@@ -1,5 +1,7 @@
 //! What keeps services from reading the mirrors, now or after a start without servers.
 
+use std::time::Duration;
+
 use holdfast_client::ReadError;
 
 use super::{MirrorPool, PooledMirror};
@@ -45,6 +47,14 @@ impl MirrorPool {
         let cells = self.cells();
         let mut open = cells.iter().filter_map(|cell| cell.get());
         open.any(|pooled| pooled.mirror().meets_other_cluster())
+    }
+
+    /// Whether the cluster has confirmed a mirror within `max_age`, and has not refused it since.
+    pub(crate) fn is_confirmed_within(&self, max_age: Duration) -> bool {
+        let cells = self.cells();
+        let open = cells.iter().filter_map(|cell| cell.get());
+        open.map(PooledMirror::mirror)
+            .any(|mirror| mirror.age() < max_age && !mirror.is_denied())
     }
 
     pub(super) fn note_attempt(&self, prefix: &str, error: Option<&ReadError>) {
