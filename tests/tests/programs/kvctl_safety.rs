@@ -216,6 +216,9 @@ async fn a_refreshed_context_works_without_its_first_node() {
         nobody.to_str().unwrap(),
     ];
     kvctl(&context, &stranger).await.success();
+    let wait = ["status", "--wait", "healthy", "--timeout", "3s"];
+    let unseen = kvctl(&nobody.join("nobody.toml"), &wait).await;
+    unseen.fails(1, &["not healthy", "has no role"]);
 
     cluster.kill(0);
     let reduced = kvctl(&nobody.join("nobody.toml"), &["status"]).await;

@@ -154,6 +154,10 @@ async fn until_healthy(
     loop {
         let observed = Observed::new(client).await;
         let reason = match observed {
+            Ok(observed) if is_reduced(&observed.status) => {
+                "this identity has no role and sees no problems; give it one with `kvctl grant add`"
+                    .to_owned()
+            }
             Ok(observed) if observed.is_healthy => return Ok(observed),
             Ok(observed) => observed.problems.join("\n  "),
             Err(error) => error.to_string(),
