@@ -16,7 +16,7 @@ use holdfast_client::{
     formats::FileFormat,
     internal::{HeldKey, SavedState, origin},
 };
-use holdfast_model::certificate;
+use holdfast_model::{certificate, layer::marks_null};
 
 pub(crate) use self::{
     feed::{Feed, NotReady},
@@ -40,6 +40,8 @@ pub(crate) struct Values {
     pub(crate) lost_keys: Vec<HeldKey>,
     prefixes: Vec<String>,
     keys: BTreeMap<String, Item>,
+    /// The keys that are `null` in an imported file. Only JSON and YAML have them.
+    nulls: Vec<String>,
     /// Keys that are no names, and that no file contains.
     invalid: Vec<InvalidKey>,
     pub(crate) extents: Vec<Extent>,
@@ -139,6 +141,12 @@ impl Values {
         Ok(within.map(move |(key, item)| (&key[prefix.len()..], item)))
     }
 
+    /// The imported `null`s with a prefix, which is removed from their names.
+    pub(crate) fn nulls_under(&self, prefix: &str) -> Vec<String> {
+        let names = self.nulls.iter().filter_map(|key| key.strip_prefix(prefix));
+        names.map(str::to_owned).collect()
+    }
+
     /// A key with a prefix that is no name. Files with all keys of the prefix would lack it.
     pub(crate) fn invalid_under(&self, prefix: &str) -> Option<&InvalidKey> {
         let mut invalid = self.invalid.iter();
@@ -219,6 +227,7 @@ impl Values {
             lost_keys: Vec::new(),
             prefixes: Vec::new(),
             keys: BTreeMap::new(),
+            nulls: Vec::new(),
             invalid: Vec::new(),
             extents: Vec::new(),
             views: Vec::new(),
@@ -234,7 +243,7 @@ impl Values {
     ) -> Result<(), E> {
         // The prefix may be a whole key, but overrides belong to a name.
         let folder = &prefix[..prefix.rfind('/').map_or(0, |slash| slash + 1)];
-        let (chosen, invalid) = self.place.choose_valid(folder, &view);
+        let (chosen, invalid) = self.place.choose_with_nulls(folder, &view);
         self.invalid.extend(invalid);
         self.prefixes.push(prefix.to_owned());
         self.extents.push(Extent {
@@ -254,6 +263,10 @@ impl Values {
             }
             self.last_change = self.last_change.max(entry.modified.get());
             self.is_staged |= holdfast_model::rollout::unstaged(entry.key.as_bytes()).is_some();
+            if marks_null(entry.key.as_bytes()) {
+                self.nulls.push(format!("{folder}{name}"));
+                continue;
+            }
             let item = if entry.is_secret() {
                 open(&entry)?
             } else {

@@ -49,6 +49,8 @@ pub struct SettingsFile {
     pub registry_root: Option<String>,
     /// Whether to write no markers of types, although an import then gives some values another type.
     pub plain: bool,
+    /// Keys to write as null, as [`FileContent::nulls`] has them. Formats other than JSON and YAML leave them out.
+    pub nulls: Vec<String>,
 }
 
 /// The options for reading a settings file.
@@ -67,7 +69,7 @@ pub struct ReadOptions {
 pub struct FileContent {
     /// The parameters and deletions in the file.
     pub document: Document,
-    /// Keys whose value is null in the file, which no parameter can be. They are left out.
+    /// Keys whose value is null in the file, which no parameter can be.
     pub nulls: Vec<String>,
     /// Keys whose text contains variables, such as `${HOST}`. They are kept as they are, but some programs replace them.
     pub variables: Vec<String>,
@@ -112,6 +114,7 @@ impl SettingsFile {
             encoding: None,
             registry_root: None,
             plain: false,
+            nulls: Vec::new(),
         }
     }
 

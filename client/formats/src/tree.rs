@@ -61,13 +61,7 @@ pub(super) fn nest(
     format: Format,
     is_plain: bool,
 ) -> Result<Table<'_>, RenderError> {
-    let escape = |name: String| {
-        if !is_plain && marker::needs_escape(&name) {
-            format!("${name}")
-        } else {
-            name
-        }
-    };
+    let escape = |name| escaped(name, is_plain);
     let mut top = Table::new();
     for (key, value) in entries {
         let mut names = name::split(key)?;
@@ -88,6 +82,42 @@ pub(super) fn nest(
         }
     }
     Ok(top)
+}
+
+/// Adds null for each key whose place is free.
+pub(super) fn add_nulls<'a>(mut top: Table<'a>, keys: &'a [String], is_plain: bool) -> Table<'a> {
+    for key in keys {
+        let names = name::split(key).unwrap_or_default().into_iter();
+        let names: Vec<_> = names.map(|name| escaped(name, is_plain)).collect();
+        add_null(&mut top, &names, key);
+    }
+    top
+}
+
+fn add_null<'a>(table: &mut Table<'a>, names: &[String], key: &'a str) {
+    match names {
+        [] => {}
+        [last] => {
+            let form = Form::Document(Json::Null, "null");
+            table
+                .entry(last.clone())
+                .or_insert(Tree::Leaf { key, form });
+        }
+        [first, rest @ ..] => {
+            let below = table.entry(first.clone());
+            if let Tree::Table(below) = below.or_insert_with(|| Tree::Table(Table::new())) {
+                add_null(below, rest, key);
+            }
+        }
+    }
+}
+
+fn escaped(name: String, is_plain: bool) -> String {
+    if !is_plain && marker::needs_escape(&name) {
+        format!("${name}")
+    } else {
+        name
+    }
 }
 
 /// The error names what the format cannot represent.

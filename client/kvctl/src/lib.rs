@@ -10,6 +10,8 @@
 //! * `selection`: the keys that a prefix selects.
 //! * `output`: results on standard output, messages on standard error.
 //! * `schemas`: what services expect of a key.
+//! * `passwords`: which plain values are probably secrets.
+//! * `plain_write`: the checks before one plain value is written.
 //! * `similar_keys`: other spellings of a key.
 //! * `renewal`: the certificate of the context in use.
 //! * `prompt` and `plaintext`: secrets on their way in and out, in buffers that are wiped.
@@ -31,6 +33,8 @@ mod default_context;
 mod error;
 mod etcd;
 mod output;
+mod passwords;
+mod plain_write;
 mod plaintext;
 mod progress;
 mod prompt;

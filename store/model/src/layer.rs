@@ -83,7 +83,9 @@ pub fn split_name(name: &str) -> Result<(&str, Layer), &'static str> {
     let (field, layer) = match name.split_once('@') {
         None => (name, Layer::Cluster),
         Some((field, whose)) => match whose.split_once(':') {
-            Some(("role", EMPTY_ROLE)) if let Some(field) = field.strip_suffix(EMPTY_PART) => {
+            Some(("role", EMPTY_ROLE | IMPORT_ROLE))
+                if let Some(field) = field.strip_suffix(EMPTY_PART) =>
+            {
                 (field, Layer::Role(EMPTY_ROLE.to_owned()))
             }
             Some(("role", name)) if is_name(name) => (field, Layer::Role(name.to_owned())),
@@ -112,22 +114,41 @@ pub fn is_lock(name: &[u8], lease: Option<LeaseId>, value: Option<&Value>) -> bo
 
 /// Whether a key describes the file that was imported to its folder.
 pub fn describes_import(key: &[u8]) -> bool {
-    has_role(key, IMPORT_ROLE)
+    has_role(key, IMPORT_ROLE) && !marks_null(key)
 }
 
-/// The role of the keys that describe an imported file. No service has it, so they are in no configuration.
+/// The role of the keys that describe an imported file. No service has it.
 pub const IMPORT_ROLE: &str = "_import";
 
-/// Whether a key stands for a field, or for all settings, that were saved without content.
+/// Whether a key stands for a field, or for all settings, that were saved or imported without content.
 pub fn marks_empty(key: &[u8]) -> bool {
-    has_role(key, EMPTY_ROLE) || key.ends_with(NO_SETTINGS.as_bytes())
+    has_role(key, EMPTY_ROLE) || marks_null(key) || key.ends_with(NO_SETTINGS.as_bytes())
 }
+
+/// Whether a key stands for `null` in an imported file. Nobody has checked that its field can be `null`, so a reader for which
+/// it cannot be passes over the key.
+pub fn marks_null(key: &[u8]) -> bool {
+    key.ends_with(NULL_MARK.as_bytes())
+}
+
+/// That key. It ranks like an [`empty_mark`], but has the role of imports: released services, agents and nodes pass over that
+/// role, and would take an empty mark for a `null` that must fit.
+pub fn null_mark(field: &str) -> String {
+    format!("{field}{NULL_MARK}")
+}
+
+/// The reverse of [`null_mark`].
+pub fn field_of_null_mark(key: &str) -> Option<&str> {
+    key.strip_suffix(NULL_MARK)
+}
+
+const NULL_MARK: &str = "/_@role:_import";
 
 /// The name of the key that tells settings without fields from a prefix that was deleted. No service has its role, and schemas
 /// skip its field, so no release takes it for a setting.
 pub const NO_SETTINGS: &str = "_rollout@role:_none";
 
-/// That key. It lies within the field, so whoever deletes the field's folder also deletes it.
+/// The key of a field that was saved without content. It lies within the field, so whoever deletes the field's folder also deletes it.
 pub fn empty_mark(field: &str) -> String {
     format!("{field}{EMPTY_PART}@role:{EMPTY_ROLE}")
 }

@@ -35,9 +35,7 @@ async fn an_odd_key_holds_back_only_the_file_that_would_contain_it() {
     until("the set", || greeting("one")).await;
 
     let key = "app/users/me@example.com";
-    let written = kvctl(&context, &["put", key, "x"]).await;
-    assert!(written.stderr.contains("write %40"), "{written:?}");
-    written.success();
+    put(&client, &[(key, "x")]).await;
     put(&client, &[("app/greeting", "two")]).await;
     until("the other file", || greeting("two")).await;
     assert_eq!(agent.read("app/current/all.env"), "greeting=one\n");

@@ -8,6 +8,7 @@ mod help_desk;
 mod http;
 mod overview;
 mod parameters;
+mod safe_defaults;
 mod scale;
 mod served;
 mod services;

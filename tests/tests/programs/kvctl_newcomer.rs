@@ -313,7 +313,9 @@ async fn only_a_typed_command_asks_about_passwords_and_about_many_keys() {
         .run("get typed/PASSWORD")
         .await
         .fails(1, &["is a secret"]);
-    on_terminal("$KVCTL import a.env --prefix script; true", "y").await;
+    let said = on_terminal("$KVCTL import a.env --prefix script; true", "y").await;
+    assert!(said.contains("--plaintext PASSWORD"), "{said}");
+    on_terminal("exec $KVCTL import a.env --prefix script", "n").await;
     admin.ok("get script/PASSWORD").await;
 
     for command in ["delete --prefix script", "rollback --prefix script --to 1"] {

@@ -13,6 +13,7 @@ mod kvctl;
 mod kvctl_conventions;
 mod kvctl_json;
 mod kvctl_newcomer;
+mod kvctl_overrides;
 mod kvctl_roles;
 mod kvctl_safety;
 mod kvctl_secrets;

@@ -1,6 +1,8 @@
 //! Settings as people have them: imported, read by programs, and warned about where something is in the way.
 
 mod exports;
+mod nulls;
+mod passwords;
 
 use std::{fs, path::Path};
 
@@ -43,24 +45,6 @@ async fn text_of_etcd_clients_reaches_programs_as_text() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nulls_are_left_out_imported_as_text_or_refused() {
-    let cluster = Cluster::of(1).await.unwrap();
-    let file = r#"{"Web": {"Host": null, "Port": 80}, "Proxy": null}"#;
-    let refused = import(&cluster, "a.json", file, &["--null", "refuse"]).await;
-    refused.fails(1, &["Web/Host, Proxy", "nothing was imported"]);
-    let imported = import(&cluster, "a.json", file, &[]).await;
-    assert!(imported.stderr.contains("Web/Host, Proxy"), "{imported:?}");
-    imported.success();
-    let context = cluster.context_file();
-    let count = async || kvctl_json(&context, &["list", "f/"]).await["count"].clone();
-    assert_eq!(count().await, 1);
-    import(&cluster, "a.json", file, &["--null", "empty"])
-        .await
-        .success();
-    assert_eq!(count().await, 3);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_in_the_way_or_stays_readable_is_named() {
     let cluster = Cluster::of(1).await.unwrap();
     let context = cluster.context_file();
@@ -75,7 +59,7 @@ async fn what_is_in_the_way_or_stays_readable_is_named() {
     holdfast_tests::recovery::set_up(&context, &shares)
         .await
         .unwrap();
-    import(&cluster, "a.env", "PASSWORD=old-word\n", &[])
+    import(&cluster, "a.env", "PASSWORD=old-word\n", &["--plaintext=*"])
         .await
         .success();
     for arguments in [
@@ -181,20 +165,16 @@ async fn selected_keys_are_imported_as_secrets() {
     let file = "DB__PASSWORD=hunter2\nDB__HOST=db1\nAPI_TOKEN=t0k\nPASSWORD_MIN_LENGTH=8\n";
     let refused = import(&cluster, "a.env", file, &["--secret", "*passwrd"]).await;
     refused.fails(2, &["'*passwrd'", "nothing was imported"]);
-    let refused = import(&cluster, "a.env", file, &["--secret", "*password"]).await;
+    let decided = ["--secret", "*password", "--plaintext", "*token"];
+    let refused = import(&cluster, "a.env", file, &decided).await;
     refused.fails(1, &["0 of 4 keys"]);
 
     let shares = cluster.folder().join("shares");
     holdfast_tests::recovery::set_up(&context, &shares)
         .await
         .unwrap();
-    let imported = import(&cluster, "a.env", file, &["--secret", "*password"]).await;
+    let imported = import(&cluster, "a.env", file, &decided).await;
     let warned = &imported.stderr;
-    assert!(
-        warned.contains("f/API_TOKEN") && warned.contains("--secret '*API_TOKEN'"),
-        "{warned}"
-    );
-    assert!(!warned.contains("f/PASSWORD_MIN_LENGTH"), "{warned}");
     assert!(warned.contains("1 encrypted"), "{warned}");
     imported.success();
     let secret = ["secret", "get", "f/DB/PASSWORD"];

@@ -48,6 +48,7 @@ pub(super) fn write<'a>(
     }
     let mut file = SettingsFile::new(format);
     file.plain = true;
+    file.nulls = reader.values.nulls_under(prefix);
     file.dialect = settings.dialect();
     file.path.clone_from(&settings.path);
     file.prefix = prefix.to_owned();

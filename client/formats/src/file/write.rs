@@ -171,10 +171,12 @@ impl SettingsFile {
         warnings: &mut Vec<FileWarning>,
     ) -> Result<Vec<u8>, RenderError> {
         let nest = |format| tree::nest(entries, format, self.plain);
+        let with_nulls =
+            |format| nest(format).map(|top| tree::add_nulls(top, &self.nulls, self.plain));
         let text = match self.format {
             FileFormat::Typed(Format::Reg) => return reg::write(entries, self.root(), warnings),
-            FileFormat::Typed(Format::Json) => json::write(&nest(Format::Json)?),
-            FileFormat::Typed(Format::Yaml) => yaml::write(&nest(Format::Yaml)?, self.plain),
+            FileFormat::Typed(Format::Json) => json::write(&with_nulls(Format::Json)?),
+            FileFormat::Typed(Format::Yaml) => yaml::write(&with_nulls(Format::Yaml)?, self.plain),
             FileFormat::Typed(Format::Toml) => toml::write(&nest(Format::Toml)?)?,
             FileFormat::Typed(Format::Env) => env::write(entries, warnings)?,
             FileFormat::Properties => properties::write(entries)?,

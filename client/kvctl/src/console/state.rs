@@ -5,7 +5,10 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-use holdfast_client::{Capability, Client, Key, KeyRange, formats::ImportPlan};
+use holdfast_client::{
+    Capability, Client, Key, KeyRange,
+    formats::{ImportPlan, Parameter},
+};
 use maud::Markup;
 use parking_lot::Mutex;
 
@@ -14,7 +17,7 @@ use super::{
     operator::{Operator, section_of},
     pending::Pending,
 };
-use crate::error::CommandError;
+use crate::{command::kv::import::secrets::Secrets, error::CommandError};
 
 pub(super) struct Console {
     pub(super) client: Client,
@@ -32,7 +35,9 @@ pub(super) struct Console {
 pub(super) struct DryRun {
     pub(super) prefix: String,
     pub(super) plan: ImportPlan,
-    pub(super) secrets: Vec<Key>,
+    pub(super) secrets: Secrets,
+    /// Settings that look like secrets. The plan has their plaintext, which a secret replaces unless the operator objects.
+    pub(super) offered: Vec<Parameter>,
 }
 
 impl Console {

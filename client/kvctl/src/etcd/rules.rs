@@ -1,6 +1,7 @@
 //! Decides what happens to one key.
 
 use bytes::Bytes;
+use globset::GlobSet;
 use holdfast_client::{
     ConfigSchema, Entry, Key, KeyRange, ProposedChange, ReceiverName, Rollout, Value,
     certificates::CertificateName, limits,
@@ -8,13 +9,17 @@ use holdfast_client::{
 use holdfast_proto::etcd::mvccpb::KeyValue;
 
 use super::writer::Write;
-use crate::error::CommandError;
+use crate::{
+    command::kv::import::undecided::pattern_for, error::CommandError, passwords::looks_secret,
+};
 
 pub(super) struct Rules {
     /// The beginning of the note of every version that an import from this etcd cluster wrote.
     pub(super) marker: String,
     pub(super) excluded: Vec<KeyRange>,
     pub(super) overwrite: bool,
+    /// The keys to copy although they look like secrets.
+    pub(super) plaintext: GlobSet,
 }
 
 pub(super) enum Decision {
@@ -60,6 +65,7 @@ impl Rules {
             expected: entry.map(|entry| entry.modified),
         };
         let Some(entry) = entry else {
+            self.check_no_password(pair)?;
             return Ok(Decision::Write(write()));
         };
         if entry.is_secret() {
@@ -70,6 +76,9 @@ impl Rules {
         }
         let value = entry.value.as_ref().map(Value::to_canonical);
         let is_equal = value.as_ref() == Some(&pair.value);
+        if !is_equal {
+            self.check_no_password(pair)?;
+        }
         match (self.is_imported(entry), is_equal) {
             // Also with an equal value, so that later changes in etcd apply to the key.
             (false, _) if self.overwrite => Ok(Decision::Overwrite(write())),
@@ -80,6 +89,19 @@ impl Rules {
                 entry.author, entry.modified
             )),
         }
+    }
+
+    /// It cannot be encrypted instead, because clients of etcd cannot read secrets.
+    fn check_no_password(&self, pair: &KeyValue) -> Result<(), String> {
+        let key = String::from_utf8_lossy(&pair.key);
+        if self.plaintext.is_match(&*key) || !looks_secret(&key, &Value::Bytes(pair.value.clone()))
+        {
+            return Ok(());
+        }
+        Err(format!(
+            "it looks like a secret; to let all readers see it, add --plaintext {}",
+            pattern_for(&key)
+        ))
     }
 
     fn is_imported(&self, entry: &Entry) -> bool {
@@ -130,3 +152,37 @@ const RESERVED: [&str; 7] = [
     holdfast_model::transit::FOLDER,
 ];
 const MAX_SHOWN_BYTES: usize = 200;
+
+#[cfg(test)]
+mod tests {
+    use globset::Glob;
+
+    use super::*;
+
+    #[test]
+    fn a_password_is_copied_only_if_a_pattern_names_it() {
+        let rules = Rules {
+            marker: String::new(),
+            excluded: Vec::new(),
+            overwrite: false,
+            plaintext: GlobSet::new([Glob::new("/a/*").unwrap()]).unwrap(),
+        };
+        let decide = |key: &'static str| {
+            let pair = KeyValue {
+                key: key.into(),
+                value: "hunter2".into(),
+                ..KeyValue::default()
+            };
+            rules.decide(Some(&pair), None)
+        };
+        assert!(matches!(decide("/a/password"), Decision::Write(_)));
+        assert!(matches!(decide("/b/user"), Decision::Write(_)));
+        let Decision::Refuse(why) = decide("/b/password") else {
+            panic!("the password would be copied");
+        };
+        assert!(
+            why.ends_with("--plaintext /b/password") && !why.contains("hunter2"),
+            "{why}"
+        );
+    }
+}

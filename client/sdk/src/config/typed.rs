@@ -14,6 +14,7 @@ mod keys;
 mod layers;
 mod loader;
 pub(crate) mod memory;
+mod nulls;
 mod open;
 mod override_watcher;
 mod replica_start;

@@ -1,4 +1,6 @@
-use super::{Current, Format, ImportPlan, PlanError, import_prefix, read};
+use super::{
+    Change, Current, Document, Format, ImportPlan, Parameter, PlanError, import_prefix, read,
+};
 use crate::{Key, Value, limits};
 
 fn text(text: &str) -> Value {
@@ -125,4 +127,45 @@ fn a_plain_value_never_replaces_a_secret() {
     assert!(!error.to_string().contains("hunter2"), "{error}");
     let other = plan("user=admin\n", Format::Env, "p", vec![secret()]);
     assert_eq!(other.changes().len(), 1, "other keys are not affected");
+}
+
+#[test]
+fn null_replaces_plain_values_and_a_value_replaces_null() {
+    let null = || Value::Json("null".to_owned());
+    let changed = |entries: &[(&str, Value)], now: &[(&str, Value)]| {
+        let mut document = Document::default();
+        document
+            .entries
+            .extend(entries.iter().map(|(key, value)| Parameter {
+                key: (*key).to_owned(),
+                value: value.clone(),
+                line: None,
+            }));
+        let now = now
+            .iter()
+            .map(|(key, value)| current(key, value.clone(), 1));
+        let plan = ImportPlan::new(&document, "", now).unwrap();
+        assert_eq!(plan.overlaps(), []);
+        let signed =
+            |it: &Change| format!("{}{}", if it.after.is_some() { '+' } else { '-' }, it.key);
+        Vec::from_iter(plan.changes().iter().map(signed)).join(" ")
+    };
+    let mark = [("db/_@role:_import", null())];
+    let now = [
+        ("db", text("a")),
+        ("db/host", text("a")),
+        ("db/host@node:n1", text("a")),
+        ("db/password", Value::Sealed(Default::default())),
+        ("dbs", text("a")),
+    ];
+    assert_eq!(changed(&mark, &now), "-db +db/_@role:_import -db/host");
+    for same in ["db", "db/_@role:_empty", "db/_@role:_import"] {
+        assert_eq!(changed(&mark, &[(same, null())]), "", "{same}");
+    }
+    assert_eq!(changed(&[("db", null())], &mark), "+db -db/_@role:_import");
+    assert_eq!(
+        changed(&[("db/host", text("a"))], &mark),
+        "-db/_@role:_import +db/host"
+    );
+    assert_eq!(changed(&[("dbs", text("a"))], &mark), "+dbs");
 }

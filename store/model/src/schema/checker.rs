@@ -8,7 +8,7 @@ use serde_json::Value as Json;
 
 use super::{ConfigSchema, FieldDescription, UnknownField, fields, prepare, tree};
 use crate::{
-    layer::{Selector, marks_empty, split_name},
+    layer::{Selector, marks_empty, marks_null, split_name},
     rollout,
 };
 
@@ -104,6 +104,7 @@ impl SchemaChecker {
             };
             match split_name(name) {
                 Ok((rollout::INSTANCES_FIELD, _)) => {}
+                Ok(_) if marks_null(key.as_bytes()) => {}
                 Ok(_) if marks_empty(key.as_bytes()) && !self.schema.lenient => {}
                 Ok((field, layer)) => {
                     let rank = place.as_ref().rank(&layer, false);

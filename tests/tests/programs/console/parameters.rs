@@ -148,8 +148,9 @@ async fn dropped_file_is_imported_as_its_dry_run_has_shown() {
     drop_file(browser, "{");
     browser.expect("#failure", "nothing was imported");
     drop_file(browser, &file);
-    browser.expect("#dry-run", "3 to add, 1 to change");
-    browser.expect("#dry-run", "these are secrets");
+    browser.expect("#dry-run", "2 to add, 1 to change");
+    browser.expect("#dry-run", "These look like secrets");
+    browser.check_layout("import-offer");
     subject.kvctl("put shop/mode paused").await;
     browser.follow("Import");
     browser.expect("[role=alert]", "changed in the meantime");

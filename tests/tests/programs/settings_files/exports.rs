@@ -141,8 +141,8 @@ async fn markers_are_named_and_an_export_imports_as_unchanged() {
     import(
         &cluster,
         "a.json",
-        r#"{"ports": [80, 443], "none": null}"#,
-        &["--null", "keep"],
+        r#"{"ports": [80, 443], "none": {"$json": "null"}}"#,
+        &[],
     )
     .await
     .success();
@@ -161,56 +161,4 @@ async fn markers_are_named_and_an_export_imports_as_unchanged() {
         .run("export f --format reg")
         .await
         .fails(1, &["--plain"]);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_password_stays_readable_unnoticed() {
-    let cluster = Cluster::of(1).await.unwrap();
-    let operator = Operator::of(&cluster);
-    holdfast_tests::recovery::set_up(&operator.context, &cluster.folder().join("shares"))
-        .await
-        .unwrap();
-    let file =
-        "password: 1.0\nusers:\n- {name: a, password: hunter2}\nurl: postgres://a:hunter2@db\n";
-    let warned = import(&cluster, "a.yaml", file, &["--dry-run"])
-        .await
-        .stderr;
-    for keys in ["show: f/password;", "show: f/url, f/users; --secret 'url'"] {
-        assert!(
-            warned.contains(keys) && !warned.contains("hunter2"),
-            "{warned}"
-        );
-    }
-    let path = cluster.folder().join("a.yaml");
-    let proposed = operator
-        .run(&format!(
-            "change propose --prefix g --file {}",
-            path.display()
-        ))
-        .await;
-    assert!(
-        proposed.stderr.contains("show: g/password;"),
-        "{proposed:?}"
-    );
-    let refused = import(&cluster, "a.yaml", file, &["--secret", "*password*"]).await;
-    refused.fails(
-        2,
-        &[
-            "inside of users",
-            "--secret 'users'",
-            "nothing was imported",
-        ],
-    );
-    assert_eq!(operator.json("list f/").await["count"], 0);
-    let all = [
-        "--secret",
-        "*password*",
-        "--secret",
-        "users",
-        "--secret",
-        "url",
-    ];
-    import(&cluster, "a.yaml", file, &all).await.success();
-    assert!(!operator.ok("list f/").await.contains("hunter2"));
-    assert_eq!(operator.ok("secret get f/password").await.trim(), "1.0");
 }

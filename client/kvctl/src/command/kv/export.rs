@@ -6,7 +6,9 @@ use holdfast_client::{
     Client, Entry, KeyRange, RangeOptions, Revision, Value,
     formats::{Dialect, FileFormat, Format, SettingsFile, import_prefix},
 };
-use holdfast_model::layer::{Layer, Selector, describes_import, drop_outdated_marks, split_name};
+use holdfast_model::layer::{
+    Layer, Selector, describes_import, drop_outdated_marks, marks_null, split_name,
+};
 use holdfast_os::guarded_fs;
 
 use super::import::{
@@ -74,13 +76,20 @@ pub(crate) struct Export {
 /// The values that apply, by their names in the file.
 #[derive(Default)]
 struct Fields {
-    /// With the rank of their layer.
-    values: BTreeMap<String, (usize, Layer, Value)>,
+    values: BTreeMap<String, Field>,
     /// The keys of other nodes and roles.
     other_overrides: Vec<String>,
     /// The plain keys with a lease.
     leased: Vec<String>,
     origins: Origins,
+}
+
+struct Field {
+    /// The priority of its layer.
+    rank: usize,
+    layer: Layer,
+    /// `None`: it is `null` in an imported file.
+    value: Option<Value>,
 }
 
 impl Export {
@@ -97,17 +106,17 @@ impl Export {
             .origins
             .read(&with_records, &file, self.revision)
             .await?;
-        let all = fields.values.len();
-        let entries = fields
-            .values
-            .into_iter()
-            .map(|(name, (_, _, value))| (name, value));
-        let entries: Vec<_> = entries
-            .filter(|(_, value)| !matches!(value, Value::Sealed(_)))
-            .collect();
-        if entries.is_empty() {
+        let (mut entries, mut secrets) = (Vec::new(), 0);
+        for (name, field) in fields.values {
+            match field.value {
+                None => file.nulls.push(name),
+                Some(Value::Sealed(_)) => secrets += 1,
+                Some(value) => entries.push((name, value)),
+            }
+        }
+        if entries.is_empty() && file.nulls.is_empty() {
             return Err(CommandError::failed(
-                match (all, &fields.other_overrides[..]) {
+                match (secrets, &fields.other_overrides[..]) {
                     (0, []) => format!(
                         "no keys have the prefix {prefix}; nothing was exported, `kvctl list` shows all keys"
                     ),
@@ -138,7 +147,14 @@ impl Export {
             })?,
         }
         source::warn_about(output, &written.warnings);
-        self.warn_about_left_out(output, all - entries.len(), &fields.other_overrides);
+        let has_null = matches!(file.format, FileFormat::Typed(Format::Json | Format::Yaml));
+        if !has_null && !file.nulls.is_empty() {
+            output.warn(format_args!(
+                "left out, because only JSON and YAML have null: {}",
+                file.nulls.join(", ")
+            ));
+        }
+        self.warn_about_left_out(output, secrets, &fields.other_overrides);
         if !fields.leased.is_empty() {
             output.warn(format_args!(
                 "these keys have a lease, which the file cannot contain: {}; remove them from the file, or an import makes \
@@ -198,7 +214,7 @@ impl Export {
                 fields.add(entry, prefix, &selector)?;
             }
         }
-        drop_outdated_marks(&mut fields.values, |(_, layer, value)| (layer, Some(value)));
+        drop_outdated_marks(&mut fields.values, |it| (&it.layer, it.value.as_ref()));
         Ok((fields, revision))
     }
 
@@ -239,6 +255,7 @@ impl Fields {
         if rank.is_some() && entry.lease.is_some() && !is_secret {
             self.leased.push(name.to_owned());
         }
+        let value = Some(value).filter(|_| !marks_null(key.as_bytes()));
         match rank {
             None if describes_import(key.as_bytes()) => {}
             None => self.other_overrides.push(name.to_owned()),
@@ -246,8 +263,11 @@ impl Fields {
                 if self
                     .values
                     .get(field)
-                    .is_some_and(|(other, ..)| *other > rank) => {}
-            Some(rank) => drop(self.values.insert(field.to_owned(), (rank, layer, value))),
+                    .is_some_and(|other| other.rank >= rank) => {}
+            Some(rank) => drop(
+                self.values
+                    .insert(field.to_owned(), Field { rank, layer, value }),
+            ),
         }
         Ok(())
     }

@@ -5,20 +5,22 @@ pub(crate) mod origin;
 pub(crate) mod report;
 pub(crate) mod secrets;
 pub(crate) mod source;
-mod suspicious;
+pub(crate) mod undecided;
 
 use std::path::PathBuf;
 
 use holdfast_client::{
     Client, Key, Value,
-    formats::{self, FileContent, ImportPlan, Imported, Overlap, Parameter, import_prefix},
+    formats::{self, ImportPlan, Imported, Overlap, import_prefix},
 };
+use holdfast_model::layer::marks_null;
 
 use self::{
     origin::Origins,
     report::Report,
     secrets::Secrets,
     source::{FileArguments, Source},
+    undecided::{PlaintextArguments, Undecided},
 };
 use crate::{
     convert::text::count,
@@ -59,6 +61,9 @@ pub(crate) struct Import {
     #[arg(long, value_name = "PATTERN")]
     secret: Vec<String>,
 
+    #[command(flatten)]
+    pub(crate) plaintext: PlaintextArguments,
+
     /// Registry key that the prefix stands for, for .reg files with a part of its settings [default: that of the last
     /// import, or the deepest key that contains everything in the file]
     #[arg(long, value_name = "KEY")]
@@ -68,14 +73,9 @@ pub(crate) struct Import {
     #[arg(long)]
     sync: bool,
 
-    /// Do not ask before --sync or --from-etcd deletes keys, and do not offer to encrypt passwords
+    /// Do not ask before --sync or --from-etcd deletes keys. Refuse passwords that no pattern names, instead of asking
     #[arg(long)]
     pub(crate) yes: bool,
-
-    /// What to do with null in JSON and YAML: skip, empty (import it as empty text), keep (as a value of the type json) or
-    /// refuse
-    #[arg(long, value_name = "ACTION", default_value = "skip")]
-    null: NullAction,
 
     /// Show the changes without writing them
     #[arg(long)]
@@ -91,15 +91,6 @@ pub(crate) struct Import {
 
     #[command(flatten)]
     pub(crate) etcd: etcd::EtcdArguments,
-}
-
-/// What happens to null.
-#[derive(Clone, Copy, Debug, clap::ValueEnum)]
-enum NullAction {
-    Skip,
-    Empty,
-    Keep,
-    Refuse,
 }
 
 impl Import {
@@ -123,21 +114,26 @@ impl Import {
             }
             None => Origins::default(),
         };
-        self.handle_nulls(&mut content)?;
         source::warn(output, &content);
         let note = self.note.clone();
         let note = note.unwrap_or_else(|| origin::note(&name, &prefix, &content));
-        let is_empty = content.document.entries.is_empty() && content.document.deletions.is_empty();
-        let mut secrets = Secrets::take(&mut content.document, &prefix, &self.secret, output)?;
-        if let Some(prompt) = session.prompt().filter(|_| !self.dry_run && !self.yes) {
-            secrets.offer_more(prompt, &mut content.document, &prefix, output)?;
+        let mut document = source::take_document(&mut content);
+        let is_empty = document.entries.is_empty() && document.deletions.is_empty();
+        let mut secrets = Secrets::take(&mut document, &prefix, &self.secret, output)?;
+        let undecided = Undecided::find(&client, &prefix, &document, &self.plaintext).await?;
+        if !self.dry_run {
+            undecided.ask(session, !self.yes, &mut secrets, &mut document)?;
+        } else if let Some(refusal) = undecided.refusal() {
+            output.warn(format_args!("this would be refused: {refusal}"));
+            // The preview then shows no password.
+            secrets.take_named(&mut document, &prefix, &undecided.names)?;
         }
         let kept = secrets
-            .spare(&client, &prefix, &mut content.document, output)
+            .spare(&client, &prefix, &mut document, output)
             .await?;
         secrets.warn_of_destroyed(&client, output).await;
         let origin = origin::change(&client, &prefix, &content, &origins).await?;
-        let mut plan = formats::compare(&client, &prefix, content.document, self.sync).await?;
+        let mut plan = formats::compare(&client, &prefix, document, self.sync).await?;
         plan.keep(&kept);
         plan.set_origin(origin.filter(|_| !is_empty));
         let secret_keys = secrets.add_to(&mut plan);
@@ -223,7 +219,7 @@ impl Import {
         let deleted = plan
             .changes()
             .iter()
-            .filter(|change| change.after.is_none());
+            .filter(|change| change.after.is_none() && !marks_null(change.key.as_bytes()));
         let deleted: Vec<String> = deleted.map(|change| change.key.to_string()).collect();
         if !self.sync || deleted.is_empty() {
             return Ok(());
@@ -233,27 +229,6 @@ impl Import {
             .info(format_args!("not in the file: {}", deleted.join(", ")));
         let question = format!("Delete {}?", count(deleted.len() as u64, "key"));
         prompt::confirm_unless(self.yes, &question)
-    }
-
-    fn handle_nulls(&self, content: &mut FileContent) -> Result<(), CommandError> {
-        let value = match self.null {
-            NullAction::Empty => Value::Text(String::new()),
-            NullAction::Keep => Value::Json("null".to_owned()),
-            NullAction::Refuse if !content.nulls.is_empty() => {
-                return Err(CommandError::failed(format!(
-                    "these are null: {}; nothing was imported",
-                    content.nulls.join(", ")
-                )));
-            }
-            NullAction::Skip | NullAction::Refuse => return Ok(()),
-        };
-        let nulls = content.nulls.drain(..).map(|key| Parameter {
-            key,
-            value: value.clone(),
-            line: None,
-        });
-        content.document.entries.extend(nulls);
-        Ok(())
     }
 }
 
@@ -279,18 +254,11 @@ pub(crate) async fn warn(
             keys.join(", ")
         ));
     }
-    let values = plan
-        .changes()
-        .iter()
-        .filter_map(|change| Some((change.key.to_string(), change.after.as_ref()?)));
-    suspicious::warn(output, &import_prefix(prefix), values, |pattern| {
-        format!("--secret '{pattern}' encrypts the first")
-    });
     let schemas = Schemas::read_if_allowed(client, prefix).await;
     let written = plan
         .changes()
         .iter()
-        .filter(|change| change.after.is_some());
+        .filter(|change| change.after.is_some() && !marks_null(change.key.as_bytes()));
     schemas.warn_about_unknown(output, written.clone().map(|change| &change.key));
     let added = written.filter(|change| change.before.is_none());
     similar_keys::warn(

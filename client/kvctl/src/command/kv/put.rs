@@ -2,10 +2,7 @@
 
 use std::{io::Read as _, path::PathBuf};
 
-use holdfast_client::{
-    Capability, Client, Key, KeyRange, PutOptions, ReadError, Reason, Value, ValueKind, WriteError,
-    formats,
-};
+use holdfast_client::{Client, Key, PutOptions, Reason, Value, ValueKind, WriteError, formats};
 use holdfast_os::guarded_fs;
 use serde_json::json;
 
@@ -16,6 +13,7 @@ use crate::{
         view::{KeyView, join},
     },
     error::CommandError,
+    plain_write::{self, PlainWrite},
     schemas::Schemas,
     session::Session,
     similar_keys,
@@ -42,7 +40,7 @@ pub(crate) struct Put {
     file: Option<PathBuf>,
 
     /// Type of the value: text, integer, float, boolean, json, bytes or list [default: that of the
-    /// present value; for a new key that of its schema, or text]
+    /// present value; for a new key that of the key that it overrides or of its schema, or text]
     #[arg(long = "type", value_name = "TYPE")]
     kind: Option<ValueKind>,
 
@@ -54,7 +52,7 @@ pub(crate) struct Put {
     #[arg(long, optional_text())]
     note: String,
 
-    /// Replace a secret with this plaintext value, which everyone who may read the key can see
+    /// Replace or override a secret with this plaintext value, which everyone who may read the key can see
     #[arg(long)]
     replace_secret: bool,
 
@@ -73,16 +71,19 @@ impl Put {
 
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
         let raw = self.raw_value()?;
-        let (client, value) = match self.kind {
-            Some(kind) => {
-                let value = value::parse(raw, Some(kind))?;
-                (session.connect_to_write(self.force).await?, value)
-            }
-            None => {
-                let client = session.connect_to_write(self.force).await?;
-                let value = self.parse_as_existing(raw, &client).await?;
-                (client, value)
-            }
+        // An invalid value needs no connection.
+        let typed = self
+            .kind
+            .map(|kind| value::parse(raw.clone(), Some(kind)))
+            .transpose()?;
+        let client = session.connect_to_write(self.force).await?;
+        let write = PlainWrite::check(&client, &self.key).await?;
+        if !self.replace_secret {
+            write.check_overrides_no_secret()?;
+        }
+        let value = match typed {
+            Some(value) => value,
+            None => self.parse_as_existing(raw, &write, &client).await?,
         };
         let options = PutOptions {
             expected: self.if_revision.map(expected),
@@ -113,41 +114,30 @@ impl Put {
         Ok(())
     }
 
-    /// Parses the value as the type that the key has, since typed services reject another one.
+    /// Parses the value as the type that the key has, or else the key that it overrides. Typed services reject another one.
     async fn parse_as_existing(
         &self,
         raw: RawValue,
+        write: &PlainWrite<'_>,
         client: &Client,
     ) -> Result<Value, CommandError> {
-        // Writing does not require the right to read, and a refusal would be in the audit log.
-        let (access, key) = (client.access(), KeyRange::single(&self.key));
-        let existing = match access.can("", Capability::Read, Some(key)).await {
-            Ok(decision) if !decision.allowed => None,
-            Err(error @ ReadError::Unreachable { .. }) => return Err(error.into()),
-            _ => match client.get(self.key.clone()).await {
-                Err(ReadError::Denied { .. }) => None,
-                existing => existing?,
-            },
-        };
         // Only `--type bytes` announces base64. Keys written through etcd have bytes, too.
         let raw = match raw {
             RawValue::Argument(text) => RawValue::Bytes(text.into_bytes()),
             bytes @ RawValue::Bytes(_) => bytes,
         };
-        if existing.is_none() {
-            return parse_as_expected(raw, &self.key, client).await;
+        let own = plain_write::stored(client, &self.key).await?;
+        let own = own.map(|value| (&self.key, value.kind()));
+        match own.or(write.inherited_kind()) {
+            None => parse_as_expected(raw, &self.key, client).await,
+            Some((_, ValueKind::Text | ValueKind::Sealed)) => value::parse(raw, None),
+            Some((key, kind)) => value::parse(raw, Some(kind)).map_err(|error| {
+                CommandError::usage(format!(
+                    "{error}; nothing was written. {key} has the type {kind}; \
+                     correct the value, or change the type with --type"
+                ))
+            }),
         }
-        let kind = existing
-            .map(|found| found.value().kind())
-            .filter(|kind| *kind != ValueKind::Sealed);
-        value::parse(raw, kind).map_err(|error| match kind {
-            Some(kind) if kind != ValueKind::Text => CommandError::usage(format!(
-                "{error}; nothing was written. {} has the type {kind}; \
-                 correct the value, or change the type with --type",
-                self.key
-            )),
-            _ => error,
-        })
     }
 
     /// Replacing a secret with a plaintext value is usually a mistake, so it needs an option.

@@ -4,3 +4,4 @@ mod edges;
 mod family;
 mod laws;
 mod mistakes;
+mod nulls;

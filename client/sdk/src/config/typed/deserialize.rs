@@ -104,6 +104,11 @@ pub(super) fn may_feed_secret(node: &Node) -> bool {
     node.state.may_feed_secret || node.content.parts().iter().any(may_feed_secret)
 }
 
+/// `false`: the type has read these settings without trying variants, so it has discarded nothing.
+pub(super) fn uses_buffer(node: &Node) -> bool {
+    node.state.is_buffered || node.content.parts().iter().any(uses_buffer)
+}
+
 /// Deserializes a single value.
 pub(super) fn read_leaf<T: DeserializeOwned>(entry: &Entry) -> Result<T, FieldError> {
     match &entry.value {

@@ -237,11 +237,15 @@ impl FieldError {
         self
     }
 
+    /// The names that lead to the field, outermost first.
+    pub(super) fn path(&self) -> impl Iterator<Item = &str> {
+        self.path.iter().rev().map(String::as_str)
+    }
+
     /// Returns the name of the field, such as `database.host`. The name is empty if the error is
     /// about the whole configuration.
     pub fn field(&self) -> String {
-        let parts: Vec<_> = self.path.iter().rev().map(String::as_str).collect();
-        parts.join(".")
+        Vec::from_iter(self.path()).join(".")
     }
 }
 

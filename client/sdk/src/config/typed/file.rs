@@ -10,6 +10,7 @@ use std::{
 };
 
 use holdfast_formats::{FileFormat, FileWarning, SettingsFile, limits};
+use holdfast_model::layer::null_mark;
 use serde::de::DeserializeOwned;
 
 use super::{
@@ -111,17 +112,9 @@ impl<T: DeserializeOwned> FileFollower<T> {
             tracing::warn!(file = %path.display(), "{warning}");
         }
         let entries = content.document.entries.into_iter();
-        let values: Vec<_> = entries.map(|it| (it.key, it.value)).collect();
-        let null = |key: &String| (key.clone(), Value::Json("null".to_owned()));
-        let nulls = content.nulls.iter().map(null);
-        match self.build_from(values.iter().cloned().chain(nulls)) {
-            // A field that is not optional gets its default, as after an import.
-            Err(error) if !content.nulls.is_empty() => {
-                tracing::warn!(file = %path.display(), %error, keys = ?content.nulls, "left out, because they are null");
-                self.build_from(values.into_iter())
-            }
-            built => built,
-        }
+        let values = entries.map(|it| (it.key, it.value));
+        let null = |field: &String| (null_mark(field), Value::Json("null".to_owned()));
+        self.build_from(values.chain(content.nulls.iter().map(null)))
     }
 
     fn build_from(

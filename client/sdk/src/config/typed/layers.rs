@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use holdfast_model::{
-    layer::{Layer, Selector, drop_outdated_marks, is_lock, split_name},
+    layer::{Layer, Selector, drop_outdated_marks, is_lock, marks_null, split_name},
     rollout,
 };
 
@@ -63,7 +63,7 @@ impl Place {
     }
 
     /// Returns the entry that applies to each field under a prefix. Field names have their parts joined with `/`. The keys of
-    /// locks and elections are no fields.
+    /// locks and elections are no fields, and neither is a `null` of an imported file.
     ///
     /// # Errors
     ///
@@ -83,6 +83,18 @@ impl Place {
     /// Returns the entry that applies to each field under a prefix, and the keys that are neither a valid field nor an
     /// override. [`Place::choose`] fails for such keys instead.
     pub fn choose_valid(
+        &self,
+        prefix: &str,
+        view: &MirrorView,
+    ) -> (BTreeMap<String, Chosen>, Vec<InvalidKey>) {
+        let (mut chosen, invalid) = self.choose_with_nulls(prefix, view);
+        chosen.retain(|_, chosen| !marks_null(chosen.entry.key.as_bytes()));
+        (chosen, invalid)
+    }
+
+    /// Like [`Place::choose_valid`], for a reader that knows where it can use the `null`s of an imported file.
+    #[doc(hidden)]
+    pub fn choose_with_nulls(
         &self,
         prefix: &str,
         view: &MirrorView,

@@ -21,6 +21,7 @@ use super::{
     ConfigError, Loaded,
     deserialize::{self, Inquiry, Node, Usage},
     layers::{self, Chosen, InvalidKey, Place},
+    nulls,
     open::Validator,
     sources::Sources,
     unused,
@@ -85,7 +86,7 @@ impl<T: DeserializeOwned> ConfigLoader<T> {
         view: &MirrorView,
         secrets: &SecretSnapshot,
     ) -> Surveyed {
-        let (chosen, invalid) = self.choose(place, view);
+        let (chosen, invalid) = self.choose(place, view, secrets, None);
         let (mut settings, clashes) = self.combine(place, view, &chosen, None);
         let (fits, _) = resolving(revealed(&chosen, secrets), || {
             let fits = deserialize::read::<T>(&mut settings).is_ok();
@@ -144,11 +145,11 @@ impl<T: DeserializeOwned> ConfigLoader<T> {
         secrets: &SecretSnapshot,
         active_override: Option<&Arc<Override>>,
     ) -> Result<Loaded<T>, ConfigError> {
-        let (chosen, invalid) = self.choose(place, view);
+        let overlay = active_override.map(|it| with_decoded_names(it.tree()));
+        let (chosen, invalid) = self.choose(place, view, secrets, overlay.as_ref());
         if let Some(invalid) = invalid.into_iter().next() {
             return Err(key_error(&self.prefix, invalid));
         }
-        let overlay = active_override.map(|it| with_decoded_names(it.tree()));
         let (mut settings, clashes) = self.combine(place, view, &chosen, overlay.as_ref());
         if let Some(clash) = clashes.first() {
             return Err(clash_error(clash, &chosen));
@@ -182,20 +183,25 @@ impl<T: DeserializeOwned> ConfigLoader<T> {
     }
 
     /// The entry of each field, and the keys that cannot be fields. Secrets that the type ignores are left out, whatever their
-    /// names are.
+    /// names are, and so are the imported `null`s that it refuses.
     fn choose(
         &self,
         place: &Place,
         view: &MirrorView,
+        secrets: &SecretSnapshot,
+        overlay: Option<&Json>,
     ) -> (BTreeMap<String, Chosen>, Vec<InvalidKey>) {
         let counts = |entry: &Arc<Entry>| {
             let name = name_of(&entry.key, &self.prefix);
             let field = name.split_once('@').map_or(name, |(field, _)| field);
             !entry.is_secret() || !unused::is_ignored::<T>(field)
         };
-        let (mut chosen, mut invalid) = place.choose_valid(&self.prefix, view);
+        let (mut chosen, mut invalid) = place.choose_with_nulls(&self.prefix, view);
         chosen.retain(|_, chosen| counts(&chosen.entry));
         invalid.retain(|invalid| view.get(invalid.key.as_bytes()).is_some_and(counts));
+        resolving(revealed(&chosen, secrets), || {
+            nulls::drop_refused::<T>(&mut chosen, |it| self.combine(place, view, it, overlay).0);
+        });
         (chosen, invalid)
     }
 }

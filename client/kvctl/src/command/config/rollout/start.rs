@@ -6,7 +6,10 @@ use holdfast_client::{Client, Key, NewRollout, Rollout, Standing, formats::impor
 
 use super::pace::{self, Pace};
 use crate::{
-    command::kv::import::source::FileArguments,
+    command::kv::import::{
+        source::FileArguments,
+        undecided::{PlaintextArguments, Undecided},
+    },
     convert::{
         prefix::{self, PrefixArgument},
         text::count,
@@ -38,6 +41,9 @@ pub(crate) struct Start {
     secret: Vec<String>,
 
     #[command(flatten)]
+    plaintext: PlaintextArguments,
+
+    #[command(flatten)]
     pace: Pace,
 
     /// Note that is stored in the history of each key [default: the file's name]
@@ -52,7 +58,7 @@ pub(crate) struct Start {
 impl Start {
     pub(super) async fn run(self, session: &Session, client: &Client) -> Result<(), CommandError> {
         let name = self.file.display();
-        let (content, secrets) = self
+        let (mut document, mut secrets) = self
             .reading
             .read_and_warn(
                 client,
@@ -63,8 +69,10 @@ impl Start {
             )
             .await?;
         let prefix = import_prefix(self.prefix.as_str());
+        let undecided = Undecided::find(client, &prefix, &document, &self.plaintext).await?;
+        undecided.ask(session, true, &mut secrets, &mut document)?;
         let mut values = Vec::new();
-        for parameter in content.document.entries {
+        for parameter in document.entries {
             let key = Key::try_from(format!("{prefix}{}", parameter.key));
             let key = key.map_err(|error| CommandError::failed(format!("{name}: {error}")))?;
             values.push((key, parameter.value));
@@ -87,7 +95,7 @@ impl Start {
         };
         let started = client
             .rollouts()
-            .start_with_secrets(rollout, secrets)
+            .start_with_secrets(rollout, secrets.into_pairs())
             .await?;
         if session.is_json() && !self.pace.follow {
             return session.output.json(&super::status::to_json(&started));

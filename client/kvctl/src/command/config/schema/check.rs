@@ -35,7 +35,7 @@ pub(crate) struct Check {
 impl Check {
     pub(super) async fn run(self, session: &Session) -> Result<ExitCode, CommandError> {
         let client = session.connect().await?;
-        let (content, secrets) = self
+        let (document, secrets) = self
             .reading
             .read_and_warn(
                 &client,
@@ -55,7 +55,7 @@ impl Check {
             .filter_map(|entry| Some((entry.key, entry.value?)))
             .collect();
         let mut keys = Vec::new();
-        for parameter in content.document.entries {
+        for parameter in document.entries {
             let key = Key::try_from(format!("{prefix}{}", parameter.key));
             let key = key.map_err(|error| CommandError::failed(error.to_string()))?;
             keys.push(key.clone());
@@ -64,7 +64,7 @@ impl Check {
                 entries.insert(key, parameter.value);
             }
         }
-        for (key, _) in secrets {
+        for (key, _) in secrets.into_pairs() {
             keys.push(key.clone());
             entries.insert(key, placeholder());
         }

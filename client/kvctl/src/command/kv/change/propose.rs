@@ -5,12 +5,19 @@ use std::path::PathBuf;
 use holdfast_client::{Key, Value, ValueKind, formats::import_prefix};
 
 use crate::{
-    command::kv::{import::source::FileArguments, put},
+    command::kv::{
+        import::{
+            source::FileArguments,
+            undecided::{PlaintextArguments, Undecided},
+        },
+        put,
+    },
     convert::{
         arguments::{ArgExt as _, parse_key},
         value::{self, RawValue},
     },
     error::CommandError,
+    plain_write::PlainWrite,
     schemas,
     session::Session,
 };
@@ -26,7 +33,7 @@ pub(crate) struct Propose {
     #[arg(allow_hyphen_values = true, conflicts_with = "delete")]
     value: Option<String>,
 
-    /// Type of the value [default: that of the present value or of its schema, or text]
+    /// Type of the value [default: that of the present value, of the key that it overrides or of its schema, or text]
     #[arg(long = "type", value_name = "TYPE")]
     kind: Option<ValueKind>,
 
@@ -54,6 +61,9 @@ pub(crate) struct Propose {
     )]
     secret: Vec<String>,
 
+    #[command(flatten)]
+    plaintext: PlaintextArguments,
+
     /// Note for the reviewer and the history
     #[arg(long, optional_text())]
     note: String,
@@ -67,10 +77,13 @@ impl Propose {
             (Some(key), _) => {
                 let value = match (&self.value, self.delete) {
                     (Some(text), _) => {
+                        let write = PlainWrite::check(&client, key).await?;
+                        write.check_overrides_no_secret()?;
+                        let inherited = write.inherited_kind().map(|(_, kind)| kind);
                         let present = client.get(key.clone()).await?;
                         let present = present.map(|found| found.value().kind());
                         let raw = RawValue::Argument(text.clone());
-                        Some(match self.kind.or(present) {
+                        Some(match self.kind.or(present).or(inherited) {
                             None => put::parse_as_expected(raw, key, &client).await?,
                             Some(ValueKind::Sealed) => {
                                 return Err(CommandError::usage(format!(
@@ -90,12 +103,15 @@ impl Propose {
             }
             (None, Some(file)) => {
                 let prefix = import_prefix(self.prefix.as_deref().unwrap_or_default());
-                let content;
-                (content, secrets) = self
+                let (mut document, mut taken) = self
                     .reading
                     .read_and_warn(&client, file, &prefix, &self.secret, &session.output)
                     .await?;
-                for parameter in content.document.entries {
+                let undecided =
+                    Undecided::find(&client, &prefix, &document, &self.plaintext).await?;
+                undecided.ask(session, true, &mut taken, &mut document)?;
+                secrets = taken.into_pairs();
+                for parameter in document.entries {
                     let key = Key::try_from(format!("{prefix}{}", parameter.key));
                     let key = key.map_err(|error| CommandError::failed(error.to_string()))?;
                     values.push((key, Some(parameter.value)));

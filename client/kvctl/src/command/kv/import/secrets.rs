@@ -5,16 +5,19 @@ use std::collections::BTreeSet;
 use globset::{GlobBuilder, GlobSet, GlobSetBuilder};
 use holdfast_client::{
     Client, Key, Secret, Value,
-    formats::{Document, ImportPlan, import_prefix, plain_text},
+    formats::{Document, ImportPlan, Parameter, import_prefix, plain_text},
     secret::{self, SecretType},
 };
+use holdfast_model::layer::field_of_null_mark;
 
-use super::suspicious;
-use crate::{command::secret::plain_versions, error::CommandError, output::Output, prompt::Prompt};
+use crate::{
+    command::secret::plain_versions, error::CommandError, output::Output, passwords::parts,
+};
 
 /// Settings that are stored as secrets.
+#[derive(Clone, Default)]
 pub(crate) struct Secrets {
-    pub(crate) keys: Vec<Key>,
+    keys: Vec<Key>,
     values: Vec<Secret>,
     /// The names that match, but have no value.
     blank: Vec<String>,
@@ -29,13 +32,9 @@ impl Secrets {
         patterns: &[String],
         output: &Output,
     ) -> Result<Self, CommandError> {
-        let set = compile(patterns)?;
+        let set = compile("--secret", patterns)?;
         let mut is_used = vec![false; patterns.len()];
-        let mut secrets = Self {
-            keys: Vec::new(),
-            values: Vec::new(),
-            blank: Vec::new(),
-        };
+        let mut secrets = Self::default();
         let prefix = import_prefix(prefix);
         let (mut plain, mut lists, mut numbers) = (Vec::new(), Vec::new(), Vec::new());
         for parameter in std::mem::take(&mut document.entries) {
@@ -47,7 +46,7 @@ impl Secrets {
             };
             let mut has_match_inside = false;
             if !patterns.is_empty() {
-                for part in suspicious::parts(value) {
+                for part in parts::of(value) {
                     has_match_inside |= matches(&format!("{key}/{}", part.path))
                         | matches(&format!("{key}/{}", part.name));
                 }
@@ -55,9 +54,10 @@ impl Secrets {
             // Empty text, a name without a value and an empty section hide nothing.
             let is_blank = value.size() == 0
                 || matches!(value, Value::Json(text) if text == "null" || text == "{}");
-            let is_match = matches(key);
+            let is_match = matches(field_of_null_mark(key).unwrap_or(key));
             if !is_match || is_blank {
-                secrets.blank.extend(is_match.then(|| key.clone()));
+                let may_replace = is_match && field_of_null_mark(key).is_none();
+                secrets.blank.extend(may_replace.then(|| key.clone()));
                 lists.extend(has_match_inside.then(|| key.clone()));
                 plain.push(parameter);
                 continue;
@@ -65,11 +65,7 @@ impl Secrets {
             if matches!(value, Value::Integer(_) | Value::Float(_)) {
                 numbers.push(key.clone());
             }
-            let key = Key::try_from(format!("{prefix}{key}").as_str());
-            secrets
-                .keys
-                .push(key.map_err(|error| CommandError::failed(error.to_string()))?);
-            secrets.values.push(secret_of(value));
+            secrets.push(&prefix, &parameter)?;
         }
         document.entries = plain;
         if let Some(first) = lists.first() {
@@ -96,32 +92,26 @@ impl Secrets {
         }
     }
 
-    /// Asks whether to take the settings that look like secrets, too.
-    pub(crate) fn offer_more(
+    /// Also takes the settings with these names out of the document.
+    pub(crate) fn take_named(
         &mut self,
-        prompt: Prompt,
         document: &mut Document,
         prefix: &str,
-        output: &Output,
+        names: &[String],
     ) -> Result<(), CommandError> {
-        let values = document
+        let names = BTreeSet::from_iter(names);
+        let mut named = document
             .entries
-            .iter()
-            .map(|it| (it.key.clone(), &it.value));
-        let names = suspicious::find(values).concat();
-        if names.is_empty() {
-            return Ok(());
-        }
-        output.notice(format_args!(
-            "these look like secrets: {}",
-            names.join(", ")
-        ));
-        if prompt.confirm("Encrypt them? Services then need the right to reveal them.")? {
-            let patterns = Vec::from_iter(names.iter().map(|name| globset::escape(name)));
-            let more = Self::take(document, prefix, &patterns, output)?;
-            self.keys.extend(more.keys);
-            self.values.extend(more.values);
-        }
+            .extract_if(.., |it| names.contains(&it.key));
+        named.try_for_each(|parameter| self.push(prefix, &parameter))
+    }
+
+    /// `prefix` ends with its `/`.
+    pub(crate) fn push(&mut self, prefix: &str, parameter: &Parameter) -> Result<(), CommandError> {
+        let key = Key::try_from(format!("{prefix}{}", parameter.key));
+        self.keys
+            .push(key.map_err(|error| CommandError::failed(error.to_string()))?);
+        self.values.push(secret_of(&parameter.value));
         Ok(())
     }
 
@@ -209,11 +199,11 @@ fn secret_of(value: &Value) -> Secret {
     })
 }
 
-fn compile(patterns: &[String]) -> Result<GlobSet, CommandError> {
+pub(super) fn compile(option: &str, patterns: &[String]) -> Result<GlobSet, CommandError> {
     let mut set = GlobSetBuilder::new();
     let invalid = |error: globset::Error| {
         CommandError::usage(format!(
-            "--secret: {error}; use * for any characters, as in '*password*'"
+            "{option}: {error}; use * for any characters, as in '*password*'"
         ))
     };
     for pattern in patterns {

@@ -6,13 +6,14 @@ use std::{
 };
 
 use holdfast_client::{
-    Client, Key, Secret,
+    Client, Value,
     formats::{
-        self, Dialect, FileContent, FileFormat, FileWarning, InvalidFile, SettingsFile,
-        TextEncoding, WarningReason, import_prefix,
+        self, Dialect, Document, FileContent, FileFormat, FileWarning, InvalidFile, Parameter,
+        SettingsFile, TextEncoding, WarningReason, import_prefix,
     },
     limits,
 };
+use holdfast_model::layer::null_mark;
 use holdfast_os::guarded_fs;
 
 use super::secrets::Secrets;
@@ -44,7 +45,8 @@ pub(crate) struct Source {
 }
 
 impl FileArguments {
-    /// Reads a file, takes out the secrets that match `patterns`, and warns about what is left out or may be misread.
+    /// Reads a file whose values are added to the present keys, and takes out the secrets that match `patterns`. Warns about
+    /// what is left out or may be misread.
     pub(crate) async fn read_and_warn(
         &self,
         client: &Client,
@@ -52,7 +54,7 @@ impl FileArguments {
         prefix: &str,
         patterns: &[String],
         output: &Output,
-    ) -> Result<(FileContent, Vec<(Key, Secret)>), CommandError> {
+    ) -> Result<(Document, Secrets), CommandError> {
         let Source { mut content, file } = self.read(path, prefix, None)?;
         if let Some((file, bytes)) = file {
             super::earlier::follow(client, &file, &bytes, &mut content, output).await?;
@@ -60,27 +62,19 @@ impl FileArguments {
         if !content.document.deletions.is_empty() {
             output.warn("the deletions in the file are left out; `kvctl import` applies them");
         }
+        if !content.nulls.is_empty() {
+            output.warn(format_args!(
+                "left out, because null deletes a value: {}; `kvctl import` applies them",
+                content.nulls.join(", ")
+            ));
+        }
         warn(output, &content);
-        let secrets = Secrets::take(&mut content.document, prefix, patterns, output)?;
+        let mut document = content.document;
+        let secrets = Secrets::take(&mut document, prefix, patterns, output)?;
         secrets
-            .spare(
-                client,
-                &import_prefix(prefix),
-                &mut content.document,
-                output,
-            )
+            .spare(client, &import_prefix(prefix), &mut document, output)
             .await?;
-        let entries = content.document.entries.iter();
-        let values = entries.map(|entry| {
-            (
-                format!("{}{}", import_prefix(prefix), entry.key),
-                &entry.value,
-            )
-        });
-        super::suspicious::warn(output, &import_prefix(prefix), values, |pattern| {
-            format!("--secret '{pattern}' encrypts the first in an import, a proposal or a rollout")
-        });
-        Ok((content, secrets.into_pairs()))
+        Ok((document, secrets))
     }
 
     /// `root` is the registry key for which the prefix stands.
@@ -168,15 +162,21 @@ impl FileArguments {
     }
 }
 
+/// Takes the settings of a file, with a mark for each `null`.
+pub(crate) fn take_document(content: &mut FileContent) -> Document {
+    let mut document = std::mem::take(&mut content.document);
+    document
+        .entries
+        .extend(content.nulls.iter().map(|field| Parameter {
+            key: null_mark(field),
+            value: Value::Json("null".to_owned()),
+            line: None,
+        }));
+    document
+}
+
 /// Names what is left out, or what other programs would read differently.
 pub(crate) fn warn(output: &Output, content: &FileContent) {
-    if !content.nulls.is_empty() {
-        output.warn(format_args!(
-            "left out, because they are null: {}; `kvctl import --null empty` imports them as empty text, `--null keep` \
-             as null, which `export --plain` writes again",
-            content.nulls.join(", ")
-        ));
-    }
     if !content.variables.is_empty() {
         output.warn(format_args!(
             "variables are kept as they are written, ${{NAME}}: {}; exports quote them where they can, so write their \

@@ -110,10 +110,11 @@ impl Draft {
         }
     }
 
-    /// The form below the difference. It saves exactly the reviewed text.
-    pub(super) fn confirmation(&self, key: &Key, label: &str) -> Markup {
+    /// The form below the difference. It saves exactly the reviewed text. `above` precedes its fields.
+    pub(super) fn confirmation(&self, key: &Key, label: &str, above: Markup) -> Markup {
         html! {
             form.stack method="post" action=(Link::key("parameters-save", key)) {
+                (above)
                 input type="hidden" name="revision" value=(self.revision);
                 input type="hidden" name="type" value=(self.type_name());
                 input type="hidden" name="exact" value=(BASE64_URL_SAFE.encode(&self.text));

@@ -3,10 +3,12 @@
 //! A save replaces only the revision that the review has shown. No error discards what the operator has typed.
 
 use axum::http::StatusCode;
-use holdfast_client::{Capability, Entry, Key, PutOptions, ValueKind, WriteError};
+use holdfast_client::{
+    Capability, Entry, Key, PutOptions, SecretPutOptions, Value, ValueKind, WriteError, secret,
+};
 use maud::html;
 
-use super::{draft::Draft, history};
+use super::{draft::Draft, encryption, history};
 use crate::{
     console::{
         pages::{Outcome, Reply},
@@ -21,6 +23,8 @@ use crate::{
     },
     error::CommandError,
     output::Output,
+    passwords::looks_secret,
+    plain_write::PlainWrite,
     schemas::{Schemas, warn_about_refused},
 };
 
@@ -42,7 +46,7 @@ pub(in crate::console::pages) async fn reopen(console: &Console, request: &Reque
 
 pub(in crate::console::pages) async fn review(console: &Console, request: &Request) -> Outcome {
     let mut draft = Draft::submitted(request)?;
-    let key = match request.key() {
+    let key = match usable_key(console, request, &draft).await {
         Ok(key) => key,
         Err(error) => {
             return Ok(new_key(
@@ -57,6 +61,19 @@ pub(in crate::console::pages) async fn review(console: &Console, request: &Reque
         Err(error) => Ok(editor(console, &key, &draft, Some(error)).await),
         reply => reply,
     }
+}
+
+/// The form for a new setting can still correct its key.
+async fn usable_key(
+    console: &Console,
+    request: &Request,
+    draft: &Draft,
+) -> Result<Key, CommandError> {
+    let key = request.key()?;
+    if draft.revision == 0 {
+        PlainWrite::check(&console.client, &key).await?;
+    }
+    Ok(key)
 }
 
 /// Reviews a change back to an older value.
@@ -84,20 +101,36 @@ pub(in crate::console::pages) async fn roll_back(console: &Console, request: &Re
 
 pub(in crate::console::pages) async fn save(console: &Console, request: &Request) -> Outcome {
     let (key, draft) = (request.key()?, Draft::submitted(request)?);
-    let options = PutOptions {
-        expected: Some(expected(draft.revision)),
-        keep_lease: draft.revision != 0,
-        note: draft.note.clone(),
-        ..PutOptions::default()
+    if let Err(error) = check(console, &key).await {
+        return Ok(editor(console, &key, &draft, Some(error)).await);
+    }
+    let (value, client) = (draft.value()?, &console.client);
+    let (expected, note) = (Some(expected(draft.revision)), draft.note.clone());
+    let encrypts =
+        offers_encryption(&key, &draft, &value) && encryption::is_chosen(request, STORE_FIELD);
+    let saved = if encrypts {
+        let options = SecretPutOptions {
+            expected,
+            note,
+            ..SecretPutOptions::default()
+        };
+        let (secrets, secret) = (client.secrets(), secret::from_value(&value));
+        let written = secrets.put_with(key.clone(), secret, options).await;
+        written.map(|written| ("secrets-key", written.revision))
+    } else {
+        let options = PutOptions {
+            expected,
+            keep_lease: draft.revision != 0,
+            note,
+            ..PutOptions::default()
+        };
+        let written = client.put_with(key.clone(), value, options).await;
+        written.map(|written| ("parameters-key", written.revision))
     };
-    match console
-        .client
-        .put_with(key.clone(), draft.value()?, options)
-        .await
-    {
-        Ok(written) => {
-            let message = Tone::Good.message(format!("Saved at revision {}.", written.revision));
-            Ok(Reply::Done(Link::key("parameters-key", &key), message))
+    match saved {
+        Ok((page, revision)) => {
+            let message = Tone::Good.message(format!("Saved at revision {revision}."));
+            Ok(Reply::Done(Link::key(page, &key), message))
         }
         Err(WriteError::Conflict { .. }) => review(console, request).await,
         Err(error) => Ok(editor(console, &key, &draft, Some(error.into())).await),
@@ -106,27 +139,36 @@ pub(in crate::console::pages) async fn save(console: &Console, request: &Request
 
 /// Compares the draft with the current value, and makes that the one that it replaces.
 async fn difference(console: &Console, key: &Key, draft: &mut Draft) -> Outcome {
-    let mut value = draft.value()?;
     let current = current(console, key).await?;
+    let write = check(console, key).await?;
     let schemas = schemas(console, key).await;
-    if let Some(kind) = schemas
-        .kind(key)
-        .filter(|_| current.is_none() && draft.kind == ValueKind::Text)
-        && let Ok(typed) = value::parse(RawValue::Argument(draft.text.clone()), Some(kind))
-    {
-        (draft.kind, value) = (kind, typed);
+    if current.is_none() && draft.kind == ValueKind::Text {
+        take_expected_kind(draft, &write, schemas.kind(key))?;
     }
+    let value = draft.value()?;
     let revision = current.as_ref().map_or(0, |entry| entry.modified.get());
     let is_conflict = std::mem::replace(&mut draft.revision, revision) != revision;
     let output = Output::collecting();
     schemas.warn_about_unknown(&output, [key]);
     crate::similar_keys::warn(&output, &console.client, [key]).await;
+    let is_offered = offers_encryption(key, draft, &value);
+    let value = if is_offered {
+        Value::Sealed(Default::default())
+    } else {
+        value
+    };
     warn_about_refused(&output, &console.client, [(key, Some(&value))]).await;
+    let offer = html! {
+        @if is_offered {
+            (Tone::Neutral.message("This looks like a secret. If you encrypt it, services need the right to reveal it."))
+            (encryption::choice("Store it", STORE_FIELD))
+        }
+    };
     let content = html! {
         @if is_conflict { (Tone::Bad.message(conflict(current.as_ref()))) }
         @for warning in output.into_warnings() { (Tone::Warning.message(warning)) }
         (diff(current.as_ref().and_then(|entry| entry.value.as_ref()), Some(&value)))
-        (draft.confirmation(key, if is_conflict { "Replace their change" } else { "Save" }))
+        (draft.confirmation(key, if is_conflict { "Replace their change" } else { "Save" }, offer))
     };
     let status = if is_conflict {
         StatusCode::CONFLICT
@@ -138,6 +180,33 @@ async fn difference(console: &Console, key: &Key, draft: &mut Draft) -> Outcome 
         format!("Review {}", keys::name(key.as_bytes())),
         content,
     ))
+}
+
+/// Gives the text of a new key the type of the key that it overrides, or else that of its schema.
+fn take_expected_kind(
+    draft: &mut Draft,
+    write: &PlainWrite<'_>,
+    of_schema: Option<ValueKind>,
+) -> Result<(), CommandError> {
+    let parse = |kind| value::parse(RawValue::Bytes(draft.text.clone().into()), Some(kind));
+    if let Some((base, kind)) = write.inherited_kind() {
+        parse(kind).map_err(|error| error.context(format_args!("{base} has the type {kind}")))?;
+        (draft.kind, draft.is_text) = (kind, kind == ValueKind::Bytes);
+    } else if let Some(kind) = of_schema.filter(|kind| parse(*kind).is_ok()) {
+        (draft.kind, draft.is_text) = (kind, kind == ValueKind::Bytes);
+    }
+    Ok(())
+}
+
+async fn check<'a>(console: &Console, key: &'a Key) -> Result<PlainWrite<'a>, CommandError> {
+    let write = PlainWrite::check(&console.client, key).await?;
+    write.check_overrides_no_secret()?;
+    Ok(write)
+}
+
+/// For an existing key, someone has already chosen plaintext.
+fn offers_encryption(key: &Key, draft: &Draft, value: &Value) -> bool {
+    draft.revision == 0 && looks_secret(&key.to_string(), value)
 }
 
 fn conflict(current: Option<&Entry>) -> String {
@@ -205,3 +274,5 @@ async fn current(console: &Console, key: &Key) -> Result<Option<Entry>, CommandE
 async fn schemas(console: &Console, key: &Key) -> Schemas {
     Schemas::read_if_allowed(&console.client, &key.to_string()).await
 }
+
+const STORE_FIELD: &str = "store";

@@ -1,19 +1,23 @@
 //! Importing a file. The dry run makes a plan, and the confirmation applies that same plan.
 
-use std::path::Path;
+use std::{collections::BTreeSet, path::Path};
 
 use holdfast_client::{
-    Client, KeyRange,
-    formats::{self, Dialect, FileContent, FileFormat, SettingsFile, import_prefix},
+    Client, Key, KeyRange,
+    formats::{
+        self, Dialect, FileContent, FileFormat, ImportPlan, Parameter, SettingsFile, import_prefix,
+    },
 };
 use maud::{Markup, html};
 
+use super::encryption;
 use crate::{
     command::kv::import::{
         self, origin,
         report::ChangeCounts,
         secrets::Secrets,
         source::{self, FileArguments},
+        undecided::{PlaintextArguments, Undecided},
     },
     console::{
         pages::{Outcome, Reply},
@@ -68,22 +72,30 @@ pub(in crate::console::pages) async fn dry_run(console: &Console, request: &Requ
         .split_whitespace()
         .map(str::to_owned)
         .collect();
-    let mut document = std::mem::take(&mut content.document);
-    let taken = Secrets::take(&mut document, &prefix, &patterns, &output)?;
+    let mut document = source::take_document(&mut content);
+    let mut taken = Secrets::take(&mut document, &prefix, &patterns, &output)?;
+    let undecided =
+        Undecided::find(client, &prefix, &document, &PlaintextArguments::default()).await?;
+    // No import replaces a secret with plaintext, so there is nothing to choose.
+    taken.take_named(&mut document, &prefix, &undecided.stored_secrets)?;
+    let names = BTreeSet::from_iter(&undecided.names);
+    let offered = document.entries.iter().filter(|it| names.contains(&it.key));
+    let offered: Vec<Parameter> = offered.cloned().collect();
     let kept = taken.spare(client, &prefix, &mut document, &output).await?;
     let mut plan = formats::compare(client, &prefix, document, false).await?;
     plan.keep(&kept);
     plan.set_origin(origin::change(client, &prefix, &content, &origins).await?);
-    let secrets = taken.add_to(&mut plan);
+    let dry_run = DryRun {
+        prefix: prefix.clone(),
+        plan,
+        secrets: taken,
+        offered,
+    };
+    let (plan, secrets) = decided(&dry_run, |_| true)?;
     import::warn(&output, client, &prefix, &plan, &secrets).await;
     import::warn_about_refused(&output, client, &plan, &secrets).await;
     let note = origin::note(request.text("name"), &prefix, &content);
     let has_changes = !plan.changes().is_empty() || !secrets.is_empty();
-    let dry_run = DryRun {
-        prefix,
-        plan,
-        secrets,
-    };
     let content = html! {
         h2 { "Dry run" }
         @if let Some(root) = &content.registry_root {
@@ -93,12 +105,15 @@ pub(in crate::console::pages) async fn dry_run(console: &Console, request: &Requ
             (Tone::Neutral.message(format!("The file was read in the dialect {dialect}.")))
         }
         (warnings(output))
-        (changes(&dry_run))
+        (changes(&plan, &secrets))
         @if has_changes {
-            form.row method="post" action="parameters-import" {
+            form.stack method="post" action="parameters-import" {
+                (offers(&dry_run))
                 input type="hidden" name="plan" value=(console.dry_runs.insert(dry_run));
-                (field("Note for the history", "note", &note, ""))
-                button.primary { "Import" }
+                div.row {
+                    (field("Note for the history", "note", &note, ""))
+                    button.primary { "Import" }
+                }
             }
         }
     };
@@ -106,25 +121,57 @@ pub(in crate::console::pages) async fn dry_run(console: &Console, request: &Requ
 }
 
 pub(in crate::console::pages) async fn apply(console: &Console, request: &Request) -> Outcome {
-    let Some(DryRun {
-        prefix,
-        plan,
-        secrets,
-    }) = console.dry_runs.take(request.required("plan")?)
-    else {
+    let Some(dry_run) = console.dry_runs.take(request.required("plan")?) else {
         return Err(CommandError::failed(
             "this dry run has been used or replaced; nothing was imported, run it again",
         ));
     };
+    let (plan, secrets) = decided(&dry_run, |number| {
+        encryption::is_chosen(request, &offer_field(number))
+    })?;
     let (note, output) = (request.text("note"), Output::collecting());
     let keys = count((plan.changes().len() + secrets.len()) as u64, "key");
     plan.apply(&console.client, &note).await?;
     import::secrets::warn_about_history(&output, &console.client, &secrets).await;
     let result = html! { (Tone::Good.message(format!("{keys} imported."))) (warnings(output)) };
     Ok(Reply::Done(
-        Link::to("parameters").with("prefix", prefix),
+        Link::to("parameters").with("prefix", dry_run.prefix),
         result,
     ))
+}
+
+/// The plan with the offers that `encrypts` accepts by their numbers, and all keys that it encrypts.
+fn decided(
+    dry_run: &DryRun,
+    encrypts: impl Fn(usize) -> bool,
+) -> Result<(ImportPlan, Vec<Key>), CommandError> {
+    let (mut plan, mut secrets) = (dry_run.plan.clone(), dry_run.secrets.clone());
+    for (number, parameter) in dry_run.offered.iter().enumerate() {
+        if encrypts(number) {
+            secrets.push(&dry_run.prefix, parameter)?;
+        }
+    }
+    let keys = secrets.add_to(&mut plan);
+    Ok((plan, keys))
+}
+
+fn offers(
+    DryRun {
+        prefix, offered, ..
+    }: &DryRun,
+) -> Markup {
+    html! {
+        @if !offered.is_empty() {
+            (Tone::Neutral.message("These look like secrets. Services need the right to reveal those that you encrypt."))
+        }
+        @for (number, parameter) in offered.iter().enumerate().take(MAX_ROWS) {
+            (encryption::choice(&format!("{prefix}{}", parameter.key), &offer_field(number)))
+        }
+    }
+}
+
+fn offer_field(number: usize) -> String {
+    format!("store-{number}")
 }
 
 fn read(request: &Request, prefix: &str) -> Result<(SettingsFile, FileContent), CommandError> {
@@ -156,7 +203,7 @@ async fn check_size(client: &Client, prefix: &str) -> Result<(), CommandError> {
     }
 }
 
-fn changes(DryRun { plan, secrets, .. }: &DryRun) -> Markup {
+fn changes(plan: &ImportPlan, secrets: &[Key]) -> Markup {
     let ChangeCounts {
         added,
         changed,

@@ -1,0 +1,128 @@
+//! The settings of a file that look like secrets, and that no option has named. Nothing stores them until someone decides how.
+
+use globset::GlobSet;
+use holdfast_client::{
+    Client, ReadError,
+    formats::{Document, import_prefix},
+};
+use holdfast_model::advice::quoted;
+
+use super::secrets::{self, Secrets};
+use crate::{error::CommandError, passwords::looks_secret, session::Session};
+
+/// The option by which an import stores them as they are.
+#[derive(Debug, Default, clap::Args)]
+pub(crate) struct PlaintextArguments {
+    /// Store the keys that match as plaintext, although they look like secrets. * stands for any characters. May be repeated
+    #[arg(long, value_name = "PATTERN")]
+    plaintext: Vec<String>,
+}
+
+pub(crate) struct Undecided {
+    prefix: String,
+    /// Below the prefix.
+    pub(crate) names: Vec<String>,
+    /// Those whose keys are secrets now.
+    pub(crate) stored_secrets: Vec<String>,
+}
+
+impl PlaintextArguments {
+    pub(crate) fn patterns(&self) -> Result<GlobSet, CommandError> {
+        secrets::compile("--plaintext", &self.plaintext)
+    }
+}
+
+impl Undecided {
+    /// A value that its key already has is not written, so it needs no decision.
+    pub(crate) async fn find(
+        client: &Client,
+        prefix: &str,
+        document: &Document,
+        plaintext: &PlaintextArguments,
+    ) -> Result<Self, CommandError> {
+        let plaintext = plaintext.patterns()?;
+        let mut undecided = Self {
+            prefix: import_prefix(prefix),
+            names: Vec::new(),
+            stored_secrets: Vec::new(),
+        };
+        for parameter in &document.entries {
+            let key = format!("{}{}", undecided.prefix, parameter.key);
+            if plaintext.is_match(&parameter.key) || !looks_secret(&key, &parameter.value) {
+                continue;
+            }
+            match client.get(key.as_str()).await {
+                Ok(Some(found)) if *found.value() == parameter.value => continue,
+                Ok(Some(found)) if found.entry.is_secret() => {
+                    undecided.stored_secrets.push(parameter.key.clone());
+                }
+                Ok(_) | Err(ReadError::Denied { .. }) => {}
+                Err(error) => return Err(error.into()),
+            }
+            undecided.names.push(parameter.key.clone());
+        }
+        Ok(undecided)
+    }
+
+    /// Asks a person whether to encrypt them. Fails if there is nobody to ask.
+    pub(crate) fn ask(
+        &self,
+        session: &Session,
+        may_ask: bool,
+        secrets: &mut Secrets,
+        document: &mut Document,
+    ) -> Result<(), CommandError> {
+        let Some(refusal) = self.refusal() else {
+            return Ok(());
+        };
+        let Some(prompt) = session.prompt().filter(|_| may_ask) else {
+            return Err(CommandError::usage(format!(
+                "nothing was written: {refusal}"
+            )));
+        };
+        let names = self.names.join(", ");
+        session
+            .output
+            .notice(format_args!("these look like secrets: {names}"));
+        if prompt.confirm("Encrypt them? Services then need the right to reveal them.")? {
+            secrets.take_named(document, &self.prefix, &self.names)?;
+        }
+        Ok(())
+    }
+
+    /// Names the keys and both ways on. `None`: there are no such keys.
+    pub(crate) fn refusal(&self) -> Option<String> {
+        let (named, more) = self.names.split_at(self.names.len().min(MAX_NAMED));
+        let keys = Vec::from_iter(named.iter().map(|name| format!("{}{name}", self.prefix)));
+        let more = match more.len() {
+            0 => String::new(),
+            more => format!(", and {more} more"),
+        };
+        let with = |option: &str| {
+            let options = named
+                .iter()
+                .map(|name| format!("{option} {}", pattern_for(name)));
+            Vec::from_iter(options).join(" ")
+        };
+        (!named.is_empty()).then(|| {
+            format!(
+                "these look like secrets: {}{more}. To encrypt them, add {}. To let all readers see them, add {}",
+                keys.join(", "),
+                with("--secret"),
+                with("--plaintext")
+            )
+        })
+    }
+}
+
+/// The pattern that matches a name, as a word for the shell.
+pub(crate) fn pattern_for(name: &str) -> String {
+    // An option would take a leading `-` for the next option.
+    let pattern = globset::escape(name).replace('\\', "?");
+    match pattern.strip_prefix('-') {
+        Some(rest) => quoted(&format!("[-]{rest}")),
+        None => quoted(&pattern),
+    }
+}
+
+const MAX_NAMED: usize = 100;

@@ -1,0 +1,133 @@
+//! What the forms for settings store if the operator changes no choice.
+
+use holdfast_client::{Client, Value};
+use holdfast_tests::{harness::Cluster, recovery};
+
+use super::{Console, http};
+
+/// A console that someone has signed in to, without a browser.
+struct Forms {
+    console: Console,
+    cookie: String,
+    base: String,
+    client: Client,
+    _cluster: Cluster,
+}
+
+impl Forms {
+    async fn start() -> Self {
+        let cluster = Cluster::of(1).await.unwrap();
+        let shares = cluster.folder().join("shares");
+        recovery::set_up(&cluster.context_file(), &shares)
+            .await
+            .unwrap();
+        let console = Console::start(&cluster.context_file());
+        let (host, token) = (
+            format!("Host: {}", console.address),
+            format!("token={}", console.token),
+        );
+        let signed_in = http::send(&console.address, "POST /", &[&host], &token).unwrap();
+        let attributes = Vec::from_iter(signed_in.header("set-cookie").split("; "));
+        Self {
+            cookie: format!("Cookie: {}", attributes[0]),
+            base: attributes[1].replace("Path=", ""),
+            client: cluster.client().await.unwrap(),
+            console,
+            _cluster: cluster,
+        }
+    }
+
+    fn send(&self, page: &str, content_type: &str, body: &str) -> String {
+        let address = &self.console.address;
+        let (host, origin) = (
+            format!("Host: {address}"),
+            format!("Origin: http://{address}"),
+        );
+        let content_type = format!("Content-Type: application/{content_type}");
+        let headers = [&host, &origin, &self.cookie, &content_type].map(String::as_str);
+        let request = format!("POST {}parameters-{page}", self.base);
+        http::send(address, &request, &headers, body).unwrap().body
+    }
+
+    fn post(&self, page: &str, form: &str) -> String {
+        self.send(page, "x-www-form-urlencoded", form)
+    }
+
+    async fn value(&self, key: &str) -> Option<Value> {
+        self.client.get(key).await.unwrap()?.entry.value
+    }
+
+    async fn is_secret(&self, key: &str) -> bool {
+        matches!(self.value(key).await, Some(Value::Sealed(_)))
+    }
+}
+
+fn hidden_field<'a>(page: &'a str, name: &str) -> &'a str {
+    let (_, rest) = page
+        .split_once(&format!(r#"name="{name}" value=""#))
+        .expect(page);
+    rest.split('"').next().unwrap()
+}
+
+const CHOSEN: &str = r#"<option value="encrypted" selected>"#;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_dry_run_offers_each_password_with_encryption_chosen() {
+    let forms = Forms::start().await;
+    let file = "DBPASS=hunter2\nAPI_TOKEN=hunter3\nPORT=1\n";
+    let dry_run = || forms.send("dry-run?prefix=shop&name=a.env", "octet-stream", file);
+    let page = dry_run();
+    assert!(
+        page.matches(CHOSEN).count() == 2 && !page.contains("hunter"),
+        "{page}"
+    );
+    forms.post(
+        "import",
+        &format!("plan={}&store-1=plaintext", hidden_field(&page, "plan")),
+    );
+    assert!(forms.is_secret("shop/DBPASS").await);
+    assert_eq!(forms.value("shop/API_TOKEN").await, Some("hunter3".into()));
+
+    let again = dry_run();
+    assert!(
+        again.contains("1 to encrypt") && !again.contains(CHOSEN),
+        "{again}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_setting_is_encrypted_typed_or_refused() {
+    let forms = Forms::start().await;
+    let form = |key: &str, value: &str| format!("key={key}&type=text&revision=0&value={value}");
+    assert!(
+        forms
+            .post("review", &form("a/password", "hunter2"))
+            .contains(CHOSEN)
+    );
+    assert!(
+        !forms
+            .post("review", &form("a/host", "hunter2"))
+            .contains(CHOSEN)
+    );
+    forms.post("save", &form("a/password", "hunter2"));
+    assert!(forms.is_secret("a/password").await);
+    forms.post("save", &form("b/password", "hunter2&store=plaintext"));
+    assert_eq!(forms.value("b/password").await, Some("hunter2".into()));
+
+    for (key, why) in [
+        ("a/port@web3", "would reject"),
+        ("a/password@node:n1", "is a secret"),
+    ] {
+        for page in ["review", "save"] {
+            let refused = forms.post(page, &form(key, "1&store=plaintext"));
+            assert!(refused.contains(why), "{refused}");
+        }
+        assert_eq!(forms.value(key).await, None);
+    }
+
+    forms.client.put("a/debug", true).await.unwrap();
+    let review = forms.post("review", &form("a/debug@node:n1", "false"));
+    assert_eq!(hidden_field(&review, "type"), "boolean");
+    let refused = forms.post("review", &form("a/debug@node:n1", "nope"));
+    assert!(refused.contains("has the type boolean"), "{refused}");
+}

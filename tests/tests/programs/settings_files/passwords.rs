@@ -1,0 +1,54 @@
+//! No command stores a password of a file before it is told how.
+
+use std::fs;
+
+use holdfast_tests::{harness::Cluster, operator::Operator, recovery};
+
+use super::import;
+
+const FILE: &str = "password: 1.0\nport: 1\nusers:\n- {name: a, password: hunter2}\nurl: postgres://a:hunter2@db\n";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_script_is_refused_with_both_ways_on() {
+    let cluster = Cluster::of(1).await.unwrap();
+    let operator = Operator::of(&cluster);
+    let shares = cluster.folder().join("shares");
+    recovery::set_up(&operator.context, &shares).await.unwrap();
+    let path = cluster.folder().join("a.yaml");
+    fs::write(&path, FILE).unwrap();
+    let advice = [
+        "f/password, f/users, f/url",
+        "--secret password --secret users --secret url",
+        "--plaintext password --plaintext users --plaintext url",
+    ];
+    for (command, code) in [
+        ("import --prefix f", 2),
+        ("import --prefix f --sync --yes", 2),
+        ("import --prefix f --dry-run", 0),
+        ("change propose --prefix f --file", 2),
+        ("rollout start f --file", 2),
+    ] {
+        let ran = operator.run(&format!("{command} {}", path.display())).await;
+        assert!(!format!("{ran:?}").contains("hunter2"), "{ran:?}");
+        assert!(advice.iter().all(|it| ran.stderr.contains(it)), "{ran:?}");
+        match code {
+            0 => drop(ran.success()),
+            _ => ran.fails(code, &["nothing was written"]),
+        }
+    }
+    let refused = import(&cluster, "a.yaml", FILE, &["--secret", "*password*"]).await;
+    refused.fails(2, &["inside of users", "--secret 'users'"]);
+    assert_eq!(operator.json("list f/").await["count"], 0);
+
+    let both = ["--secret=password", "--secret=users", "--plaintext=*"];
+    import(&cluster, "a.yaml", FILE, &both).await.success();
+    assert_eq!(operator.ok("secret get f/password").await.trim(), "1.0");
+    operator.run("get f/users").await.fails(1, &["is a secret"]);
+    assert!(operator.ok("get f/url").await.contains("hunter2"));
+
+    // Only a new password needs a new decision.
+    import(&cluster, "a.yaml", FILE, &both[..2]).await.success();
+    let changed = FILE.replace("hunter2", "hunter3");
+    let refused = import(&cluster, "a.yaml", &changed, &both[..2]).await;
+    refused.fails(2, &["secrets: f/url."]);
+}
