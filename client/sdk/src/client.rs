@@ -320,6 +320,7 @@ impl Client {
     /// The same client for a loader, which needs all present and future keys below a prefix.
     pub(crate) fn needing(&self, prefix: &str, reveals: bool) -> Self {
         let capabilities = if reveals { "read,reveal" } else { "read" };
+        let prefix = holdfast_model::advice::rule_prefix(prefix);
         Self {
             needed_rule: Some(format!("{capabilities}:{prefix}").into()),
             ..self.clone()

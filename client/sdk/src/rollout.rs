@@ -292,8 +292,6 @@ impl RolloutsClient {
 
     /// All records with the same first part as `prefix`. A caller who may not read the others gets that of `prefix` alone.
     async fn records(&self, prefix: &str) -> Result<Vec<(Rollout, Revision)>, ReadError> {
-        let first = prefix.split('/').next().unwrap_or_default();
-        let range = KeyRange::prefix(format!("{}{first}", Rollout::PREFIX));
         let only = async |own| -> Result<Vec<Entry>, ReadError> {
             Ok(Vec::from_iter(
                 self.client.get(own).await?.map(|it| it.entry),
@@ -304,15 +302,31 @@ impl RolloutsClient {
             Some(own) if holdfast_model::app::AppName::of_prefix(prefix).is_some() => {
                 only(own).await?
             }
-            own => match (
-                self.client.range_all(range, RangeOptions::default()).await,
-                own,
-            ) {
+            own => match (self.entries_near(prefix).await, own) {
                 (Err(ReadError::Denied { .. }), Some(own)) => only(own).await?,
-                (all, _) => all?.entries,
+                (all, _) => all?,
             },
         };
         Ok(entries.iter().filter_map(parse).collect())
+    }
+
+    /// Reads no more than the rule `read:rollouts/shop` allows, if the prefix begins with `shop/`.
+    async fn entries_near(&self, prefix: &str) -> Result<Vec<Entry>, ReadError> {
+        let Some((first, _)) = prefix.split_once('/') else {
+            return self.entries_beginning(prefix).await;
+        };
+        let mut entries = Vec::new();
+        if let Ok(top) = record_key(first) {
+            entries.extend(self.client.get(top).await?.map(|it| it.entry));
+        }
+        entries.extend(self.entries_beginning(&format!("{first}/")).await?);
+        Ok(entries)
+    }
+
+    async fn entries_beginning(&self, beginning: &str) -> Result<Vec<Entry>, ReadError> {
+        let range = KeyRange::prefix(format!("{}{beginning}", Rollout::PREFIX));
+        let page = self.client.range_all(range, RangeOptions::default()).await;
+        page.map(|page| page.entries)
     }
 
     async fn apply(&self, change: Transaction, note: &str) -> Result<(), RolloutError> {

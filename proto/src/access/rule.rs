@@ -1,6 +1,9 @@
 //! Rules in text form: `CAPABILITY[,CAPABILITY…][+reason]:PREFIX` for keys, or `admin:…` names without a prefix
 //! (`admin:*` for all of them). `read,write:app/` applies to keys that begin with `app/`, and `read:` to all keys.
-//! In a prefix, `{identity}` stands for the name of the caller.
+//! `read:app` allows the key `app`, its overrides and `app/`, and `read:app*` all keys that begin with `app`. A denial always
+//! applies to all keys that begin with its prefix. In a prefix, `{identity}` stands for the name of the caller.
+
+mod scope;
 
 use std::{fmt, str::FromStr};
 
@@ -119,22 +122,14 @@ impl Rule {
         self.capabilities
     }
 
-    /// The prefix of the keys that the rule applies to. An empty prefix selects all keys.
+    /// The text after the colon, with its final `*` if it has one. An empty prefix selects all keys.
     pub fn prefix(&self) -> &Bytes {
         &self.prefix
     }
 
-    /// The prefix for the identity with this name. An `{identity}` that would also match longer names stays as it is: earlier
-    /// releases have accepted such rules, which matched nothing.
+    /// The prefix for the identity with this name.
     pub fn prefix_for(&self, name: &str) -> Bytes {
-        let ends_name = |c: char| !c.is_ascii_alphanumeric() && !"._-{".contains(c);
-        let prefix = std::str::from_utf8(&self.prefix).unwrap_or_default();
-        let mut rests = prefix.split(IDENTITY).skip(1);
-        if self.has_identity() && rests.all(|rest| rest.starts_with(ends_name)) {
-            prefix.replace(IDENTITY, name).into()
-        } else {
-            self.prefix.clone()
-        }
+        with_name(&self.prefix, name)
     }
 
     /// Whether the prefix contains `{identity}`.
@@ -208,6 +203,19 @@ impl FromStr for Rule {
             Some(("deny", rest)) => Self::parse(true, rest),
             _ => Err(RuleError::Effect),
         }
+    }
+}
+
+/// An `{identity}` that would also match longer names stays as it is: earlier releases have accepted such rules, which matched
+/// nothing.
+fn with_name(prefix: &[u8], name: &str) -> Bytes {
+    let ends_name = |c: char| !c.is_ascii_alphanumeric() && !"._-{".contains(c);
+    let text = std::str::from_utf8(prefix).unwrap_or_default();
+    let mut rests = text.split(IDENTITY).skip(1);
+    if text.contains(IDENTITY) && rests.all(|rest| rest.starts_with(ends_name)) {
+        text.replace(IDENTITY, name).into()
+    } else {
+        Bytes::copy_from_slice(prefix)
     }
 }
 

@@ -187,7 +187,10 @@ fn hash_at(state: &State, revision: Revision) -> Result<u32, ReadError> {
         ] {
             hasher.update(&number.to_le_bytes());
         }
-        hasher.update(row.meta.digest.as_bytes());
+        // A reader of all other keys could test guesses against the sum.
+        if !state.is_concealed(&row.key, &row.meta) {
+            hasher.update(row.meta.digest.as_bytes());
+        }
     }
     Ok(hasher.finalize())
 }

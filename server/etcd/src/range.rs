@@ -135,7 +135,7 @@ fn at(
         if pairs.len() == most {
             return Ok(arrange(pairs, count()?, request));
         }
-        if visible.includes(row.meta) {
+        if visible.includes(state, row) {
             pairs.push(pair(state, context.replica.store(), row, with_values)?);
         }
     }

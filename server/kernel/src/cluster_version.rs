@@ -36,7 +36,7 @@ pub async fn raise(context: &NodeContext, deadline: Instant) -> Result<(), Statu
 }
 
 /// Waits until the cluster has [`MIN_VERSION`]. That takes a moment after its bootstrap, and after an upgrade of all nodes.
-pub(crate) async fn until_writable(context: &NodeContext, deadline: Instant) -> Result<(), Status> {
+pub async fn until_writable(context: &NodeContext, deadline: Instant) -> Result<(), Status> {
     while context.read(State::cluster_version) < MIN_VERSION {
         let too_early = Reason::NoQuorum.status(format!(
             "the cluster does not have version {MIN_VERSION} yet, which needs a majority and a leader of this release; \

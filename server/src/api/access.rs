@@ -5,6 +5,7 @@ mod decision;
 mod enrolment;
 mod issue;
 mod renewal;
+mod rules;
 mod sign_in;
 mod waiting;
 
@@ -94,7 +95,7 @@ impl Access for AccessService {
         let (request, caller, deadline) = unpack(request);
         let role = request.role.unwrap_or_default();
         let role = Role::try_from(role).map_err(invalid)?;
-        check_identity_rules(&role)?;
+        let role = rules::to_store(&self.context, &role, deadline).await?;
         self.context
             .read(|state| apps::check_role(state, &role))
             .map_err(invalid)?;
@@ -115,8 +116,8 @@ impl Access for AccessService {
     ) -> Result<Response<v1::RoleSetResponse>, Status> {
         let (request, caller, deadline) = unpack(request);
         let (add, remove) = (request.add, request.remove);
-        let change = RoleChange::try_from(log::RoleChange { add, remove }).map_err(invalid)?;
-        check_identity_rules(&change.add)?;
+        let mut change = RoleChange::try_from(log::RoleChange { add, remove }).map_err(invalid)?;
+        change.add = rules::to_store(&self.context, &change.add, deadline).await?;
         let body = Body::RoleChange(change.to_wire());
         let header = self
             .change(&caller, request.request, body, deadline)
@@ -392,17 +393,4 @@ fn body_of(change: Change) -> Body {
     Body::IdentityChange(log::IdentityChange {
         change: Some(change),
     })
-}
-
-/// Refuses an `{identity}` that would also match longer names.
-fn check_identity_rules(role: &Role) -> Result<(), Status> {
-    for rule in role.rules() {
-        if rule.has_identity() && rule.prefix_for("name") == rule.prefix() {
-            return Err(invalid(format!(
-                "{rule} would also apply to the keys of identities with a longer name; nothing was changed, \
-                 write {{identity}}/"
-            )));
-        }
-    }
-    Ok(())
 }

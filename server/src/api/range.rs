@@ -258,7 +258,7 @@ fn then(
                 ValueLocation::Memory(entry) => Some(entry.value.clone()),
                 ValueLocation::Disk(id) => Some(history::value(context.replica.store(), &id)?),
             };
-            page.push(row.key, convert::version(row.key, row.meta, value));
+            page.push(row.key, convert::version(state, row.key, row.meta, value));
         }
     }
     page.finish(context, state, range, wanted)

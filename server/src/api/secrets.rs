@@ -12,7 +12,7 @@ use holdfast_core::{State, ValueLocation, VersionId, VersionMeta};
 use holdfast_kernel::{
     access::{Caller, Permit},
     admission::{Actor, Change, Failure, Write},
-    api::{convert, history, request::unpack, transaction::step},
+    api::{convert, history, range_write::as_secret, request::unpack, transaction::step},
     audit::{Entry, action},
     context::{
         NodeContext,
@@ -261,7 +261,10 @@ impl SecretsService {
         version: u64,
         deadline: Instant,
     ) -> Result<SecretBytes, Status> {
-        let payload = self.payload(id).await?;
+        let payload = match self.stored_value(id).await? {
+            Value::Sealed(payload) => payload,
+            concealed => return Ok(as_secret(&concealed)),
+        };
         let patience = deadline.min(Instant::now() + OPENS_SOON);
         loop {
             match self.open(id, version, &payload) {
@@ -305,7 +308,7 @@ impl SecretsService {
             key: key.clone(),
             revision: meta.revision,
         };
-        if state.sealed_version(key.as_bytes(), id.revision).is_none() {
+        if !state.serves_as_secret(key, &meta) {
             return Err(Reason::NotPossible.status(format!(
                 "{key} is not a secret; read it as a plain value with `kvctl get`"
             )));
@@ -318,24 +321,17 @@ impl SecretsService {
         envelopes::open(&self.context.keys, &state, id, version, payload)
     }
 
-    async fn payload(&self, id: &VersionId) -> Result<bytes::Bytes, Status> {
-        let located = self.context.read(|state| state.locate(id));
-        let value = match located {
-            Some(ValueLocation::Memory(entry)) => entry.value.clone(),
+    async fn stored_value(&self, id: &VersionId) -> Result<Value, Status> {
+        match self.context.read(|state| state.locate(id)) {
+            Some(ValueLocation::Memory(entry)) => Ok(entry.value.clone()),
             Some(ValueLocation::Disk(id)) => {
                 let store = self.context.replica.store().clone();
-                history::on_blocking_thread(move || history::value(&store, &id)).await?
+                history::on_blocking_thread(move || history::value(&store, &id)).await
             }
-            None => {
-                return Err(Reason::Compacted.status(format!(
-                    "version {} of the secret is no longer kept",
-                    id.revision
-                )));
-            }
-        };
-        match value {
-            Value::Sealed(payload) => Ok(payload),
-            _ => Err(invalid("this is no secret")),
+            None => Err(Reason::Compacted.status(format!(
+                "version {} of the secret is no longer kept",
+                id.revision
+            ))),
         }
     }
 }

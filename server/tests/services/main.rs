@@ -11,6 +11,7 @@ mod audit;
 mod ca_rotation;
 mod certificates;
 mod cluster;
+mod concealment;
 mod etcd;
 mod kv;
 mod layers;

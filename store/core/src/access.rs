@@ -79,7 +79,10 @@ pub enum PolicyError {
 
 /// Identifies a state of the policy: equal versions have equal roles, grants and identities.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PolicyVersion(RollingHash);
+pub struct PolicyVersion {
+    hash: RollingHash,
+    rules_name_keys: bool,
+}
 
 /// Roles to grant to an identity and roles to withdraw from it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -99,6 +102,8 @@ pub struct Access {
     grants: OrdMap<Arc<str>, Arc<[Arc<str>]>>,
     identities: OrdMap<Arc<str>, IdentityInfo>,
     tokens: OrdMap<TokenDigest, v1::EnrolmentToken>,
+    /// Follows from the cluster version, so it has no row.
+    pub(crate) rules_name_keys: bool,
     pub(crate) hash: RollingHash,
 }
 
@@ -111,7 +116,26 @@ impl Access {
         let roles = self.roles_of(identity);
         let mut roles: Vec<Role> = roles.iter().filter_map(|name| self.role(name)).collect();
         roles.extend(self.identity(identity).and_then(IdentityInfo::restriction));
+        if !self.rules_name_keys {
+            roles = roles.iter().map(Role::with_final_stars).collect();
+        }
         Rights::of(short_name(identity), &roles)
+    }
+
+    /// Whether `read:shop` names a key and its folder, and a final `*` means any continuation. Otherwise the text of every
+    /// stored rule is a plain prefix.
+    pub fn rules_name_keys(&self) -> bool {
+        self.rules_name_keys
+    }
+
+    /// Changes the reading of rules, and rewrites the stored ones so that they cover the same keys as before.
+    pub(crate) fn let_rules_name_keys(&mut self) {
+        if std::mem::replace(&mut self.rules_name_keys, true) {
+            return;
+        }
+        for role in self.roles.clone().values() {
+            self.insert_role(role.with_final_stars());
+        }
     }
 
     /// The names of the roles granted to an identity.
@@ -128,7 +152,10 @@ impl Access {
 
     /// The current version of the policy.
     pub fn version(&self) -> PolicyVersion {
-        PolicyVersion(self.hash)
+        PolicyVersion {
+            hash: self.hash,
+            rules_name_keys: self.rules_name_keys,
+        }
     }
 
     /// Whether the identity was revoked.

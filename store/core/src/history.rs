@@ -205,7 +205,11 @@ impl State {
                 continue;
             }
             let then = then.filter(|meta| !meta.is_deletion());
-            if then.map(|meta| meta.digest) == entry.map(|entry| entry.meta.digest) {
+            let is_same = match (then, entry) {
+                (Some(then), Some(now)) => self.have_same_value(key, then, &now.meta),
+                (then, now) => then.is_none() && now.is_none(),
+            };
+            if is_same {
                 continue;
             }
             let row = |meta: &VersionMeta, value| AtRevision {
@@ -222,7 +226,7 @@ impl State {
         Ok(known)
     }
 
-    /// Keys of a range that differ between two revisions. Values are compared by digest.
+    /// Keys of a range that differ between two revisions. Values are compared by digest, unless one is concealed.
     pub fn diff(
         &self,
         range: &KeyRange,
@@ -239,8 +243,9 @@ impl State {
         } {
             let before = before.next_if(|at| at.key == key);
             let after = after.next_if(|at| at.key == key);
-            let digest = |at: &Option<AtRevision>| at.as_ref().map(|at| at.meta.digest);
-            if digest(&before) != digest(&after) {
+            let both = before.as_ref().zip(after.as_ref());
+            if !both.is_some_and(|(one, other)| self.have_same_value(&key, &one.meta, &other.meta))
+            {
                 differences.push(Difference { key, before, after });
             }
         }

@@ -23,6 +23,7 @@
 //! | [`mod@apply`], `transaction`, `compare`, `commit` | execution of a command |
 //! | `state`, `keyspace`, [`entry`] | the data |
 //! | [`range`], [`history`], [`recent`] | reads, including older revisions and watches |
+//! | `concealment` | which versions are served as secrets |
 //! | [`retention`] | how long older versions are kept |
 //! | `session` | duplicate detection of requests |
 //! | [`lease`], [`lock`] | leases, locks and elections |
@@ -42,6 +43,7 @@ mod clock;
 pub mod command;
 mod commit;
 mod compare;
+mod concealment;
 pub mod entry;
 pub mod fleet;
 mod guard;

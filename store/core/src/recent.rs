@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
-use holdfast_proto::{Key, KeyRange, Revision, Timestamp};
-use imbl::Vector;
+use holdfast_proto::{Key, KeyRange, Revision, Timestamp, ValueKind};
+use imbl::{OrdMap, Vector};
 use smallvec::SmallVec;
 
 use crate::{entry::Entry, limits::Limits};
@@ -64,6 +64,10 @@ pub(crate) struct RecentChanges {
     /// Revision of the first change, or the next revision if there are no changes.
     pub(crate) first: u64,
     pub(crate) bytes: usize,
+    /// The keys that have become secrets in these changes, each with the last revision that did so.
+    conversions: OrdMap<Key, u64>,
+    /// The last revision in which any key became a secret. 0: none.
+    pub(crate) newest_conversion: u64,
 }
 
 impl RecentChanges {
@@ -73,6 +77,8 @@ impl RecentChanges {
             changes: Vector::new(),
             first: next,
             bytes: 0,
+            conversions: OrdMap::new(),
+            newest_conversion: 0,
         }
     }
 
@@ -83,7 +89,16 @@ impl RecentChanges {
 
     pub(crate) fn push(&mut self, change: Arc<Change>) {
         self.bytes += memory_bytes(&change);
+        for key in change.converted_keys() {
+            self.conversions.insert(key.clone(), change.revision.get());
+            self.newest_conversion = change.revision.get();
+        }
         self.changes.push_back(change);
+    }
+
+    /// The last revision of the window in which a key became a secret. 0: none.
+    pub(crate) fn conversion_of(&self, key: &[u8]) -> u64 {
+        self.conversions.get(key).copied().unwrap_or(0)
     }
 
     /// Removes the oldest change if the window exceeds its limits. The newest change always stays.
@@ -95,6 +110,11 @@ impl RecentChanges {
         let change = self.changes.pop_front()?;
         self.bytes -= memory_bytes(&change);
         self.first += 1;
+        for key in change.converted_keys() {
+            if self.conversion_of(key.as_bytes()) == change.revision.get() {
+                self.conversions.remove(key);
+            }
+        }
         Some(change)
     }
 
@@ -139,6 +159,16 @@ impl Change {
             .binary_search_by(|event| event.key.cmp(key))
             .ok()?;
         Some(&self.events[index])
+    }
+
+    /// The keys that get a secret, and had none just before.
+    fn converted_keys(&self) -> impl Iterator<Item = &Key> {
+        let is_secret = |entry: &Option<Arc<Entry>>| {
+            entry.as_ref().and_then(|entry| entry.meta.kind) == Some(ValueKind::Sealed)
+        };
+        let events = self.events.iter();
+        let converted = events.filter(move |it| is_secret(&it.now) && !is_secret(&it.before));
+        converted.map(|event| &event.key)
     }
 
     /// The events of a range.

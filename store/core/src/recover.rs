@@ -73,7 +73,7 @@ impl State {
 
     /// Skips the revisions and versions that a lost history may have used. The only member runs this program.
     pub(crate) fn continue_at(&mut self, revision: u64, at: Timestamp) {
-        self.version = COMMANDS_VERSION;
+        self.advance_version(COMMANDS_VERSION);
         self.folder_versions = self.folder_versions.skipped(self.revision, revision, at);
         self.revision = revision;
         self.recent = RecentChanges::starting_at(revision + 1);

@@ -235,6 +235,7 @@ impl State {
             }
             Row::ClusterVersion(row) => {
                 (self.version, self.etcd_compacted) = (row.version, row.etcd_compacted);
+                self.access.rules_name_keys = crate::version::rules_name_keys(row.version);
                 self.clock.jumps = row.time_jumps.iter().map(TimeJump::from_wire).collect();
                 self.folder_versions = row.version_skips.into();
             }

@@ -213,26 +213,25 @@ impl State {
     }
 
     /// Changes from revision `from` on, with a total size of about `max_bytes`, but at least one revision.
+    /// A [concealed](State::is_concealed) version looks like a secret.
     pub fn changes_since(&self, from: u64, max_bytes: usize) -> Changes {
         if from <= self.compacted {
             return Changes::Compacted {
                 oldest: self.oldest_watchable(),
             };
         }
-        if !self.recent.holds(from) {
-            return Changes::Older {
-                below: self.recent.first,
-            };
-        }
-        Changes::Recent(self.recent.since(from, max_bytes))
+        let below = self.recent.first;
+        self.recent_changes(from, max_bytes)
+            .map_or(Changes::Older { below }, Changes::Recent)
     }
 
     /// Like [`State::changes_since`], but ignores compaction. For watches that started before the compaction.
     /// `None`: the changes have left the window.
     pub fn recent_changes(&self, from: u64, max_bytes: usize) -> Option<Vec<Arc<Change>>> {
-        self.recent
-            .holds(from)
-            .then(|| self.recent.since(from, max_bytes))
+        self.recent.holds(from).then(|| {
+            let changes = self.recent.since(from, max_bytes).into_iter();
+            changes.map(|change| self.served_change(change)).collect()
+        })
     }
 
     /// All leases, by id.

@@ -39,8 +39,16 @@ impl State {
         {
             return Err(Cause::VersionUnknown(&other.name).into());
         }
-        self.version = self.version.max(version);
+        self.advance_version(version);
         Ok(())
+    }
+
+    /// Raises the version, and converts what has another meaning in it.
+    pub(crate) fn advance_version(&mut self, version: u32) {
+        self.version = self.version.max(version);
+        if rules_name_keys(self.version) {
+            self.access.let_rules_name_keys();
+        }
     }
 }
 
@@ -64,4 +72,9 @@ pub(crate) fn skips_folder_versions(version: u32) -> bool {
 /// Whether machines wait for their admission, and letter case does not distinguish their names.
 pub(crate) fn has_waiting_machines(version: u32) -> bool {
     version >= 3
+}
+
+/// Whether an allowing rule for `shop` leaves out `shopping/`, and a final `*` in a rule means any continuation.
+pub(crate) fn rules_name_keys(version: u32) -> bool {
+    version >= 5
 }

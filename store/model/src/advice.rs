@@ -24,6 +24,16 @@ pub fn forget_command(prefix: &str, identity: &str, instance: &str) -> String {
     format!("kvctl fleet forget {prefix} --identity {identity} --instance {instance}")
 }
 
+/// The text of a rule, after its colon, that covers all keys with this beginning. A rule cannot name a `*` in a key.
+pub fn rule_prefix(beginning: &str) -> String {
+    let before_star = beginning.split('*').next().unwrap_or_default();
+    if before_star.is_empty() || before_star.ends_with('/') {
+        before_star.to_owned()
+    } else {
+        format!("{before_star}*")
+    }
+}
+
 /// Puts another rule into the command that a server's denial advises. Other messages stay as they are.
 pub fn with_rule(denial: &str, rule: &str) -> String {
     let parts = denial

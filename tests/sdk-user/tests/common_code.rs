@@ -184,10 +184,16 @@ async fn an_admin_page_stores_a_typed_password_and_shows_findings() {
     let revealed = secrets.reveal("shop/password").await.unwrap();
     assert_eq!(revealed.secret.text(), Ok("hunter2"));
 
-    let wildcard = [Rule::parse(false, "read:shop/*").unwrap()];
-    let access = node.client().access();
-    access.set_role("shop", wildcard).await.unwrap();
-    let findings = node.client().cluster().health().await.unwrap().findings;
+    let has_findings = async {
+        loop {
+            let findings = node.client().cluster().health().await.unwrap().findings;
+            if !findings.is_empty() {
+                return findings;
+            }
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    };
+    let findings = tokio::time::timeout(TIMEOUT, has_findings).await.unwrap();
     let finding = &findings[0];
     let expected = json!({
         "id": finding.id,

@@ -59,7 +59,7 @@ async fn a_machine_creates_keys_in_its_own_folder_and_replaces_none() {
     assert_eq!(admin.ok("get escrow/pc1/a -o raw").await.trim(), "first");
 
     admin
-        .run("role set wide --allow write:hosts/{identity}")
+        .run("role set wide --allow write:hosts/{identity}*")
         .await
         .fails(1, &["longer name"]);
     admin

@@ -2,7 +2,7 @@
 
 use futures::future::join_all;
 use holdfast_tests::{
-    harness::{Cluster, ClusterOptions, program::kvctl},
+    harness::{Cluster, ClusterOptions, program::kvctl, wait},
     operator::Operator,
 };
 use serde_json::{Value as Json, json};
@@ -13,6 +13,7 @@ async fn start() -> (Cluster, Operator) {
         ..ClusterOptions::default()
     };
     let cluster = Cluster::start_with(options).await.unwrap();
+    wait::until_upgraded(&cluster).await.unwrap();
     let admin = Operator::of(&cluster);
     (cluster, admin)
 }
@@ -22,79 +23,77 @@ async fn rules(admin: &Operator) -> Json {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_final_star_denies_a_prefix_and_allows_none() {
+async fn a_rule_allows_a_name_and_denies_a_prefix() {
     let (_cluster, admin) = start().await;
-    for key in ["app/test/a", "app/prod/a", "bank/a"] {
+    let allowed = ["shop", "shop@node:a", "shop/a", "bank/a", "banking/a"];
+    let denied = ["shopping/a", "shop-a", "shop/prod/a", "shop/pins"];
+    for key in allowed.iter().chain(&denied) {
         admin.ok(&format!("put {key} 1")).await;
     }
-    let set =
-        "role set dev --allow read:app/ --allow read:bank/* --deny read:app/prod/* --deny admin:*";
-    let said = admin.run(set).await.stderr;
-    assert_eq!(said.matches("warning").count(), 1, "{said}");
-    assert!(said.contains("`allow read:bank/*` applies only"), "{said}");
+    let rules = "--allow read:shop --allow read:bank* --deny read:shop/prod/* --deny read:shop/pin";
+    let said = admin.run(&format!("role set dev {rules}")).await.stderr;
+    assert!(!said.contains("warning"), "{said}");
     let dev = admin.create("identity issue dev --role dev").await;
-    dev.ok("get app/test/a").await;
-    for key in ["app/prod/a", "bank/a"] {
-        let said = dev.run(&format!("get {key}")).await.stderr;
-        assert!(said.contains("may not read"), "{said}");
+    for key in allowed {
+        dev.ok(&format!("get {key}")).await;
     }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stored_rule_with_a_star_is_a_finding_until_it_is_replaced() {
-    let (cluster, admin) = start().await;
-    let client = cluster.client().await.unwrap();
-    let stored = ["allow read:app/", "deny read:app/prod/*"];
-    let parsed = stored.map(|rule| rule.parse().unwrap());
-    client.access().set_role("dev", parsed).await.unwrap();
-    assert_eq!(rules(&admin).await, json!(stored));
-    assert_eq!(
-        admin.finding("rule-wildcard").await.unwrap()["solution"],
-        "kvctl role change dev --remove 'deny read:app/prod/*' --deny 'read:app/prod/'"
-    );
-    let advice = [
-        "role",
-        "change",
-        "dev",
-        "--remove",
-        stored[1],
-        "--deny=read:app/prod/",
-    ];
-    kvctl(&admin.context, &advice).await.success();
-    assert_eq!(
-        rules(&admin).await,
-        json!([stored[0], "deny read:app/prod/"])
-    );
+    for key in denied {
+        let refused = dev.run(&format!("get {key}")).await;
+        refused.fails(1, &["may not read"]);
+    }
     assert_eq!(admin.finding("rule-wildcard").await, None);
-    kvctl(&admin.context, &advice)
-        .await
-        .fails(1, &["has no rule", "nothing was changed"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn setting_a_role_warns_of_removed_rules_and_open_prefixes() {
+async fn a_denial_advises_a_rule_that_covers_the_range() {
     let (_cluster, admin) = start().await;
-    admin.ok("put db/port 1").await;
+    admin.ok("role set dev --allow read:shop").await;
+    let dev = admin.create("identity issue dev --role dev").await;
+    let list = "delete --prefix shop* --dry-run";
+    dev.run(list).await.fails(1, &["--allow 'list:shop*'"]);
+    admin.ok("grant add dev --allow list:shop*").await;
+    dev.ok(list).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn any_star_but_a_final_one_is_refused() {
+    let (_cluster, admin) = start().await;
+    admin.ok("role set dev --allow read:app*").await;
+    for command in ["role set dev", "role change dev", "role create new"] {
+        for rule in [
+            "--allow read:*/a",
+            "--deny reveal:a/*/pin",
+            "--deny read:a/**",
+        ] {
+            let refused = admin.run(&format!("{command} {rule}")).await;
+            refused.fails(1, &["only a final *", "nothing was changed"]);
+        }
+    }
+    assert_eq!(rules(&admin).await, json!(["allow read:app*"]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn setting_a_role_warns_of_removed_rules_and_of_denials_without_keys() {
+    let (_cluster, admin) = start().await;
     admin
         .ok("role set dev --allow read:db/port --deny read:app/prod/")
         .await;
-    let said = admin
-        .run("role set dev --allow read:db/port --allow read:app")
-        .await
-        .stderr;
+    let said = admin.run("role set dev --allow read:db/port").await.stderr;
     assert!(
         said.contains("no longer has the rule `deny read:app/prod/`"),
         "{said}"
     );
-    assert!(said.contains("write app/"), "{said}");
     assert!(!said.contains("db/port"), "{said}");
-    let change = "role change dev --deny read:/db/ --deny read:db/+/pin --allow write:rollouts/db";
+    let change = "role change dev --deny read:/db/ --deny read:db/+/pin";
     let said = admin.run(change).await.stderr;
     assert!(
-        said.contains("denies no key") && said.contains("no wildcards"),
+        said.contains("denies no key") && said.contains("no wildcard"),
         "{said}"
     );
-    assert!(!said.contains("rollouts"), "{said}");
+    let remove = ["role", "change", "dev", "--remove", "deny read:app/prod/"];
+    kvctl(&admin.context, &remove)
+        .await
+        .fails(1, &["has no rule", "nothing was changed"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

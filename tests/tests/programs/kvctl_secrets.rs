@@ -167,16 +167,25 @@ async fn the_plaintext_of_a_later_secret_can_be_removed_from_the_history() {
         kvctl(&context, &["put", "s/token", value]).await.success();
     }
     let put = kvctl_with_input(&context, &["secret", "put", "s/token", "-"], b"hunter2").await;
-    assert!(put.stderr.contains("2 plaintext versions"), "{put:?}");
-    assert!(put.stderr.contains("--forget-history"), "{put:?}");
-    assert!(history().await.contains("hunter1"));
+    assert!(!put.stderr.contains("warning"), "{put:?}");
+    let concealed = history().await;
+    assert!(!concealed.contains("hunter"), "{concealed}");
+    let first = ["secret", "get", "s/token", "--revision", "1"];
+    assert_eq!(kvctl(&context, &first).await.success().trim(), "hunter1");
 
+    let with_override = ["secret", "put", "s/token@role:test", "-"];
+    for value in [b"test1", b"test2"] {
+        kvctl_with_input(&context, &with_override, value)
+            .await
+            .success();
+    }
     let forget = ["secret", "put", "s/token", "-", "--forget-history"];
     kvctl_with_input(&context, &forget, b"hunter3")
         .await
         .success();
-    let left = history().await;
-    assert!(!left.contains("hunter"), "{left}");
+    kvctl(&context, &first).await.fails(1, &["no longer kept"]);
+    let kept = kvctl_json(&context, &["secret", "history", "s/token@role:test"]).await;
+    assert_eq!(kept["versions"].as_array().unwrap().len(), 2, "{kept}");
     assert_eq!(opened(&context, "s/token").await, "hunter3");
     // Later versions are kept as usual.
     let again = ["secret", "put", "s/token", "-"];

@@ -281,6 +281,19 @@ async fn a_deleted_prefix_keeps_its_locks_unless_it_is_their_name() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_prefix_is_not_deleted_without_the_right_to_list_it() {
+    let shop = Shop::start().await;
+    let _lock = shop.lock("shop/job").await;
+    shop.put("shop/port", 1).await;
+    let (admin, before) = (&shop.admin, shop.entries("shop/").await);
+    admin.ok("role set cleaner --allow delete:shop/").await;
+    let cleaner = admin.create("identity issue cleaner --role cleaner").await;
+    let refused = cleaner.run("delete --prefix shop/").await;
+    refused.fails(1, &["must list the keys", "may not list"]);
+    assert_eq!(shop.entries("shop/").await, before);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn locks_that_are_taken_during_a_change_survive() {
     let shop = Shop::start().await;
     let empty = shop.put("other", 1).await;

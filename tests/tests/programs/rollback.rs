@@ -95,7 +95,11 @@ async fn a_secret_becomes_plaintext_only_on_request() {
             named.contains("takes back these secrets: app/pin"),
             "{named}"
         );
-        admin.ok(&format!("{command} --replace-secret")).await;
+        let replace = format!("{command} --replace-secret");
+        admin.ok("grant remove admin revealer").await;
+        admin.run(&replace).await.fails(1, &["may not reveal"]);
+        admin.ok("grant add admin revealer").await;
+        admin.ok(&replace).await;
         assert_eq!(admin.json("get app/pin").await["value"], 1234);
     }
 }

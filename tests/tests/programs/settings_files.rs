@@ -193,7 +193,7 @@ async fn selected_keys_are_imported_as_secrets() {
     );
     blank.success();
     assert_eq!(kvctl(&context, &secret).await.success().trim(), "hunter2");
-    // A plain value before it stays in the history.
+    // The history does not show the plain value before it.
     let both = [
         "--secret",
         "*password",
@@ -204,9 +204,9 @@ async fn selected_keys_are_imported_as_secrets() {
     ];
     let imported = import(&cluster, "a.env", file, &both).await;
     let warned = imported.stderr.clone();
-    assert!(warned.contains("history of f/API_TOKEN"), "{warned}");
-    assert!(!warned.contains("history of f/DB"), "{warned}");
     imported.success();
+    let history = kvctl(&context, &["history", "f/API_TOKEN"]).await.success();
+    assert!(!history.contains("t0k"), "{history}");
     let secrets = kvctl_json(&context, &["secret", "list", "f/"]).await;
     assert!(secrets.to_string().contains("f/API_TOKEN"), "{secrets}");
     for text in ["hunter2", "t0k"] {

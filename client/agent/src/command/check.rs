@@ -3,6 +3,7 @@
 use std::{collections::BTreeSet, process::ExitCode, sync::Arc};
 
 use holdfast_client::{Capability, Client, KeyRange};
+use holdfast_model::advice::rule_prefix;
 
 use crate::{
     agent::Agent,
@@ -73,7 +74,8 @@ async fn warn_of_unreadable_prefixes(settings: &Settings, client: &Client) {
             .is_ok_and(|decision| !decision.allowed)
         {
             anstream::eprintln!(
-                "warning: the agent may not read all of {prefix:?}, so it serves none of it without servers; narrow the prefix, or give its role read:{prefix}"
+                "warning: the agent may not read all of {prefix:?}, so it serves none of it without servers; narrow the prefix, or give its role read:{}",
+                rule_prefix(&prefix)
             );
         }
     }

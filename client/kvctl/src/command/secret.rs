@@ -5,7 +5,7 @@ mod generate;
 pub(crate) mod get;
 pub(crate) mod history;
 pub(crate) mod list;
-pub(crate) mod plain_versions;
+mod plain_versions;
 mod put;
 
 use clap::Subcommand;

@@ -23,7 +23,7 @@ pub struct Version {
     pub entry: Entry,
     /// Whether this version is a deletion.
     pub deleted: bool,
-    /// The BLAKE3-256 hash of the typed value; empty for a deletion.
+    /// The BLAKE3-256 hash of the typed value; empty for a deletion, and for a plain version that a secret has followed.
     pub digest: Vec<u8>,
 }
 

@@ -5,7 +5,7 @@ use std::ops::Range;
 use holdfast_core::{OlderEvent, ReadError, State, ValueLocation, VersionMeta};
 use holdfast_disk::Store;
 use holdfast_proto::{
-    Value, ValueKind,
+    Value,
     etcd::mvccpb::{Event, event::EventType},
 };
 use tonic::Status;
@@ -69,7 +69,7 @@ pub(super) fn events(
             return Ok(Older::Kept(events, changed[0].now.revision.get()));
         }
         for event in changed {
-            let Some(event) = convert_event(store, event, selection)? else {
+            let Some(event) = convert_event(state, store, event, selection)? else {
                 continue;
             };
             bytes += prost::Message::encoded_len(&event);
@@ -80,6 +80,7 @@ pub(super) fn events(
 }
 
 fn convert_event(
+    state: &State,
     store: &Store,
     event: &OlderEvent,
     selection: &Selection,
@@ -88,9 +89,9 @@ fn convert_event(
     if (deleted && !selection.deletes) || (!deleted && !selection.puts) {
         return Ok(None);
     }
-    let sealed = |meta: &VersionMeta| meta.kind == Some(ValueKind::Sealed);
+    let is_secret = |meta: &VersionMeta| state.serves_as_secret(&event.key, meta);
     let before = event.before.as_ref();
-    if sealed(&event.now) || (deleted && before.is_some_and(|(meta, _)| sealed(meta))) {
+    if is_secret(&event.now) || (deleted && before.is_some_and(|(meta, _)| is_secret(meta))) {
         return Ok(None);
     }
     let key = event.key.to_bytes();
@@ -99,7 +100,7 @@ fn convert_event(
         None => convert::deleted(key.clone(), event.now.revision.get()),
     };
     let before = match &event.before {
-        Some((meta, located)) if selection.previous && !sealed(meta) => {
+        Some((meta, located)) if selection.previous && !is_secret(meta) => {
             Some(convert::version(key, meta, Some(&resolve(store, located)?)))
         }
         _ => None,

@@ -4,7 +4,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use holdfast_core::access::{Capability, Decision, Rights, Target};
-use holdfast_model::service::ServiceName;
+use holdfast_model::{advice::rule_prefix, service::ServiceName};
 use holdfast_proto::{Key, KeyRange, limits};
 use tonic::Status;
 
@@ -133,6 +133,9 @@ impl Action<'_> {
         let prefix: &[u8] = match target {
             _ if capability.is_admin() => return capability.to_string(),
             Target::Cluster => b"",
+            Target::Key(key) if !key.contains(&b'*') => {
+                return format!("{capability}:{}", String::from_utf8_lossy(key));
+            }
             Target::Key(key) => key,
             Target::Range(range) => {
                 let start = range.start();
@@ -141,7 +144,8 @@ impl Action<'_> {
                 &start[..(0..=start.len()).rev().find(covers).unwrap_or(0)]
             }
         };
-        format!("{capability}:{}", String::from_utf8_lossy(prefix))
+        let prefix = rule_prefix(&String::from_utf8_lossy(prefix));
+        format!("{capability}:{prefix}")
     }
 }
 

@@ -1,17 +1,16 @@
 //! Conversions between the messages of the API and the store's types.
 
 use bytes::Bytes;
-use holdfast_core::VersionMeta;
-use holdfast_proto::{Key, KeyRange, LeaseId, Value, ValueKind, limits, v1};
+use holdfast_core::{State, VersionMeta};
+use holdfast_proto::{Key, KeyRange, LeaseId, Value, limits, v1};
 use tonic::Status;
 
 use crate::status::{Reason, invalid};
 
 /// Converts a version for clients.
-pub fn version(key: &Key, meta: &VersionMeta, value: Option<Value>) -> v1::Entry {
+pub fn version(state: &State, key: &Key, meta: &VersionMeta, value: Option<Value>) -> v1::Entry {
     // Also without values, so that clients can tell secrets.
-    let is_secret = meta.kind == Some(ValueKind::Sealed);
-    let value = if is_secret {
+    let value = if state.serves_as_secret(key, meta) {
         Some(Value::Sealed(Bytes::new()))
     } else {
         value

@@ -80,13 +80,19 @@ fn versions(
             Some(Value::Text(pem)) if certificate::of_part(key).is_some() => is_revoked(state, pem),
             _ => false,
         };
-        let entry = convert::version(key, &meta, value);
+        let entry = convert::version(state, key, &meta, value);
+        // The digest of a plain value would confirm a guess.
+        let digest = if state.is_concealed(key, &meta) {
+            Bytes::new()
+        } else {
+            Bytes::copy_from_slice(meta.digest.as_bytes())
+        };
         bytes += convert::size(&entry);
         answer.versions.push(v1::Version {
             entry: Some(entry),
             deleted: meta.kind.is_none(),
             withdrawn,
-            digest: Bytes::copy_from_slice(meta.digest.as_bytes()),
+            digest,
         });
     }
     Ok(answer)
@@ -119,14 +125,14 @@ pub async fn diff(
         if request.for_rollback {
             let (changed, remarks) =
                 super::rollback::undone(&node, None, &state, &range, from, true)?;
-            return Ok((differences(&store, changed)?, Some(remarks)));
+            return Ok((differences(&state, &store, changed)?, Some(remarks)));
         }
         let changed = state.diff(&range, from, to);
         let mut changed = changed.map_err(|error| status::not_readable(&state, &error))?;
         if request.without_records {
             changed.retain(|it| !is_record(&store, &state, &range, &it.key, [from, to]));
         }
-        Ok((differences(&store, changed)?, None))
+        Ok((differences(&state, &store, changed)?, None))
     })
     .await?;
     Ok(v1::DiffResponse {
@@ -138,17 +144,21 @@ pub async fn diff(
     })
 }
 
-fn differences(store: &Store, changed: Vec<Difference>) -> Result<Vec<v1::Difference>, Status> {
+fn differences(
+    state: &State,
+    store: &Store,
+    changed: Vec<Difference>,
+) -> Result<Vec<v1::Difference>, Status> {
     let mut bytes = 0;
     let mut differences = Vec::new();
     for difference in changed {
         let before = difference
             .before
-            .map(|row| resolve(store, &row))
+            .map(|row| resolve(state, store, &row))
             .transpose()?;
         let after = difference
             .after
-            .map(|row| resolve(store, &row))
+            .map(|row| resolve(state, store, &row))
             .transpose()?;
         bytes += before
             .iter()
@@ -179,8 +189,9 @@ pub(super) fn is_record(
     revisions.into_iter().any(was_left_out) || records::is_deposited(state, range, key)
 }
 
-fn resolve(store: &Store, row: &AtRevision) -> Result<v1::Entry, Status> {
+fn resolve(state: &State, store: &Store, row: &AtRevision) -> Result<v1::Entry, Status> {
     Ok(convert::version(
+        state,
         &row.key,
         &row.meta,
         Some(value_at(store, &row.value)?),

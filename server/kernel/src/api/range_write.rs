@@ -156,6 +156,15 @@ pub fn is_secret(state: &State, key: &Key) -> bool {
     versions.iter().find_map(|meta| meta.kind) == Some(ValueKind::Sealed)
 }
 
+/// Whether a plain value that a secret has followed returns as plaintext. That shows it to every reader, so the `replacer`, who has
+/// asked for it, needs the right to reveal.
+pub fn is_published(replacer: Option<&Permit>, key: &Key) -> Result<bool, Status> {
+    let Some(permit) = replacer else {
+        return Ok(false);
+    };
+    permit.reveal(key.as_bytes(), "").map(|_| true)
+}
+
 /// A plain value as the secret that takes its place.
 pub fn as_secret(value: &Value) -> SecretBytes {
     let secret = secret::from_value(value);

@@ -2,7 +2,8 @@
 //!
 //! Secrets are encrypted again for their new version and never returned. They are compared only to resume batches, and only
 //! for callers who may reveal them, since others could test guesses.
-//! A key that has become a secret stays one. Leased keys stay as they are, and so do records, unless the range names them.
+//! A plain version that a secret has followed returns as a secret. Leased keys stay as they are, and so do records, unless the
+//! range names them.
 
 use std::{sync::Arc, time::Instant};
 
@@ -13,7 +14,7 @@ use tonic::Status;
 
 use super::{
     history,
-    range_write::{Plan, RangeWrite, as_secret, is_leased, is_secret, plain_put},
+    range_write::{Plan, RangeWrite, as_secret, is_leased, is_published, is_secret, plain_put},
 };
 use crate::{
     access::{Caller, Permit},
@@ -49,14 +50,16 @@ pub async fn rollback(
     };
     let (node, caller) = (context.clone(), caller.clone());
     let plan = move |state: &State| {
+        let permit = caller.permit(state);
         // Whoever may not learn which keys are left out gets all of them or none.
-        let may_list = caller.permit(state).list(&range).is_ok();
+        let may_list = permit.list(&range).is_ok();
         let skips_lost = request.skip_lost && may_list;
         let compares_for = request.in_batches.then_some(&caller);
         let (changed, remarks) = undone(&node, compares_for, state, &range, to, skips_lost)?;
         let mut plan = Plan::new();
         for Difference { key, before, .. } in changed {
-            let put = before.map(|then| again(&node, state, &then, request.replace_secrets));
+            let replacer = request.replace_secrets.then_some(&permit);
+            let put = before.map(|then| again(&node, state, &then, replacer));
             plan.insert(key, put.transpose()?);
         }
         Ok((plan, may_list.then_some(remarks)))
@@ -145,12 +148,11 @@ pub(super) fn undone(
                 }
                 remarks.secrets.push(key.to_bytes());
             }
-            then if is_secret(state, key) => {
+            Some(then) if state.is_concealed(key, &then.meta) => {
                 remarks.secrets.push(key.to_bytes());
-                remarks
-                    .were_plain
-                    .extend(then.as_ref().map(|_| key.to_bytes()));
+                remarks.were_plain.push(key.to_bytes());
             }
+            None if is_secret(state, key) => remarks.secrets.push(key.to_bytes()),
             _ => {}
         }
         changed.push(difference);
@@ -220,16 +222,17 @@ fn pruned(to: Revision) -> Status {
     ))
 }
 
-/// Returns the put of an older version.
+/// Returns the put of an older version. `replacer` has asked for plain values in place of secrets.
 fn again(
     context: &NodeContext,
     state: &State,
     then: &AtRevision,
-    replaces_secrets: bool,
+    replacer: Option<&Permit>,
 ) -> Result<v1::PutOperation, Status> {
+    let is_concealed = state.is_concealed(&then.key, &then.meta);
     let plaintext = match history::value_at(context.replica.store(), &then.value)? {
         Value::Sealed(payload) => open(context, state, then, &payload)?,
-        value if !replaces_secrets && is_secret(state, &then.key) => as_secret(&value),
+        value if is_concealed && !is_published(replacer, &then.key)? => as_secret(&value),
         value => return Ok(plain_put(&then.key, value)),
     };
     envelopes::seal(&context.keys, state, &then.key, &plaintext)

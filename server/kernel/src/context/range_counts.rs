@@ -6,8 +6,8 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use holdfast_core::{ReadError, State, VersionMeta};
-use holdfast_proto::{KeyRange, ValueKind};
+use holdfast_core::{ReadError, State, VersionAt};
+use holdfast_proto::KeyRange;
 use parking_lot::Mutex;
 
 /// The most recent counts of large ranges, oldest first.
@@ -28,8 +28,8 @@ struct Counted {
 }
 
 impl Visible {
-    pub fn includes(self, version: &VersionMeta) -> bool {
-        self.secrets || version.kind != Some(ValueKind::Sealed)
+    pub fn includes(self, state: &State, version: VersionAt<'_>) -> bool {
+        self.secrets || !state.serves_as_secret(version.key, version.meta)
     }
 }
 
@@ -47,7 +47,7 @@ impl RangeCounts {
             }
             let mut versions = state.versions_at(range, visible.revision)?;
             versions.try_fold(0, |count, version| {
-                Ok(count + u64::from(visible.includes(version?.meta)))
+                Ok(count + u64::from(visible.includes(state, version?)))
             })
         })
     }

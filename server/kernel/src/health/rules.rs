@@ -1,4 +1,4 @@
-//! Access rules with a `*`, which looks like a wildcard but matches only itself.
+//! Stored rules with a `*` that looks like a wildcard but matches only itself. New ones are refused.
 
 use holdfast_core::{State, access::Rule};
 use holdfast_model::finding::Severity;
@@ -7,9 +7,16 @@ use crate::context::findings::{Finding, Visibility, quoted};
 
 pub(super) fn findings(state: &State) -> Vec<Finding> {
     let mut findings = Vec::new();
+    let is_literal = |rule: &&Rule| {
+        if state.access().rules_name_keys() {
+            rule.has_literal_star()
+        } else {
+            rule.prefix().contains(&b'*')
+        }
+    };
     for role in state.access().roles() {
         let rules = role.rules().iter();
-        let with_star = rules.filter(|rule| rule.prefix().contains(&b'*'));
+        let with_star = rules.filter(is_literal);
         findings.extend(with_star.map(|rule| finding(role.name(), rule)));
     }
     findings
@@ -23,13 +30,13 @@ fn finding(role: &str, rule: &Rule) -> Finding {
     };
     let text = rule.to_string();
     let description = format!(
-        "the rule `{text}` of the role {role} applies only to keys with a * in their name, because rules have no wildcards"
+        "the rule `{text}` of the role {role} applies only to keys with a * in their name, because that * is no wildcard"
     );
     let meant = text[effect.len() + 1..].trim_end_matches('*');
     let replacement = if meant.contains('*') {
         format!("# and add --{effect} RULE for each prefix that you mean")
     } else {
-        format!("--{effect} {}", quoted(meant))
+        format!("--{effect} {}", quoted(&format!("{meant}*")))
     };
     let solution = format!(
         "kvctl role change {role} --remove {} {replacement}",
@@ -38,4 +45,40 @@ fn finding(role: &str, rule: &Rule) -> Finding {
     let subject = format!("{role}: {text}");
     Finding::new("rule-wildcard", severity, subject, description, solution)
         .visible_to(Visibility::Administrators)
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_core::{Body, COMMANDS_VERSION, Command, Context, access::Role, apply};
+    use holdfast_proto::Timestamp;
+
+    use super::*;
+
+    #[test]
+    fn a_stored_star_is_reported_before_and_after_the_upgrade() {
+        let mut state = State::new();
+        let mut solutions_after = |body| {
+            let context = Context {
+                index: 1,
+                term: 1,
+                at: Timestamp::from_millis(1),
+            };
+            apply(&mut state, context, Command::internal("node/n1", body));
+            Vec::from_iter(findings(&state).into_iter().map(|it| it.solution))
+        };
+        let rules =
+            ["allow read:app", "deny read:app/prod/*"].map(|it| it.parse::<Rule>().unwrap());
+        assert_eq!(
+            solutions_after(Body::RoleSet(Role::new("dev", rules.into()).unwrap())),
+            ["kvctl role change dev --remove 'deny read:app/prod/*' --deny 'read:app/prod/*'"]
+        );
+        let upgrade = Body::ClusterVersion {
+            version: COMMANDS_VERSION,
+            members: Vec::new(),
+        };
+        assert_eq!(
+            solutions_after(upgrade),
+            ["kvctl role change dev --remove 'deny read:app/prod/**' --deny 'read:app/prod/*'"]
+        );
+    }
 }

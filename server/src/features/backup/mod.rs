@@ -23,6 +23,7 @@ mod signature;
 pub(crate) mod task;
 #[cfg(test)]
 mod tests;
+mod withdrawals;
 
 use std::{
     path::{Path, PathBuf},

@@ -4,7 +4,7 @@
 
 use std::{fs, path::PathBuf, sync::Arc, time::Duration};
 
-use holdfast_core::{Role, State, VersionMeta};
+use holdfast_core::{Role, State, VersionId, VersionMeta};
 use holdfast_kernel::{context::NodeContext, dir::files};
 use holdfast_model::{
     certificate::{CertificateName, CertificatePurpose},
@@ -17,6 +17,7 @@ use crate::features::{
         self, BackupError, BackupReader, Backups,
         backups::blocking,
         copy::{CopyCommands, not_copied},
+        withdrawals::{BackupSummary, Summary},
     },
     certificates::stored,
     transit,
@@ -32,6 +33,8 @@ pub(crate) async fn run(context: Arc<NodeContext>, backups: Arc<Backups>) {
     let Some(every) = settings.every().filter(|_| !context.is_witness) else {
         return;
     };
+    let folder = backups.dir().path().to_owned();
+    let summary = blocking(move || Ok(BackupSummary::load(&folder))).await;
     let mut schedule = Schedule {
         context: context.clone(),
         backups,
@@ -39,6 +42,7 @@ pub(crate) async fn run(context: Arc<NodeContext>, backups: Arc<Backups>) {
         keep: settings.keep,
         made_at_ms: 0,
         made_with: Vec::new(),
+        summary: summary.ok().flatten().map(Arc::new),
         failed_test: None,
     };
     let mut quorum = context.quorum.subscribe();
@@ -95,6 +99,16 @@ fn encryption_keys(state: &State) -> Vec<(Key, Arc<VersionMeta>)> {
         .collect()
 }
 
+fn destroyed_versions(state: &State) -> Vec<(VersionId, VersionMeta)> {
+    let with_meta = |id: VersionId| {
+        let mut versions = state.history(id.key.as_bytes()).into_iter();
+        let meta = versions.find(|meta| meta.revision == id.revision)?;
+        Some((id, meta))
+    };
+    let destroyed = state.destroyed_secrets().into_iter();
+    destroyed.filter_map(with_meta).collect()
+}
+
 /// Until its clock is confirmed, a node continues from the time of the last command, which may be before its backups.
 fn latest_now_ms(context: &NodeContext) -> u64 {
     context.replica.now_ms().max(context.clocks.wall_ms())
@@ -109,6 +123,8 @@ struct Schedule {
     made_at_ms: u64,
     /// The [`encryption_keys`] in that backup.
     made_with: Vec<(Key, Arc<VersionMeta>)>,
+    /// That of the last backup, which an earlier process may have made.
+    summary: Option<Arc<BackupSummary>>,
     /// The time of the backup whose test restore has failed, and why. It is not tested again.
     failed_test: Option<(u64, String)>,
 }
@@ -145,9 +161,16 @@ impl Schedule {
             .filter(|newest| self.is_current(newest, ca.as_deref()));
         let age = newest.map(|newest| now_ms.saturating_sub(newest.header().at_ms));
         let wait = age.and_then(|age| self.every.checked_sub(Duration::from_millis(age)));
-        let replaced = match newest.zip(wait) {
-            Some((newest, wait)) if self.has_all_keys(newest) => return Ok((own, wait)),
-            Some(_) => self.newest_if_early(&own),
+        let state = self.context.replica.store().view();
+        let (summary, state) = blocking(move || Ok((Summary::of(&state), state))).await?;
+        let is_complete = newest
+            .is_some_and(|it| self.has_all_keys(it) && self.has_all_withdrawals(it, &summary));
+        let replaced = match wait {
+            Some(wait) if is_complete => return Ok((own, wait)),
+            Some(_) => {
+                let destroyed = blocking(move || Ok(destroyed_versions(&state))).await?;
+                self.newest_if_early(&own, &destroyed)
+            }
             None => None,
         };
         let (context, backups, keep) = (&self.context, self.backups.clone(), self.keep);
@@ -166,7 +189,25 @@ impl Schedule {
         let own = self.scheduled().await?;
         self.made_at_ms = own.first().map_or(0, |newest| newest.header().at_ms);
         self.made_with = made_with;
+        self.keep_summary(summary).await;
         Ok((own, self.every))
+    }
+
+    /// Without the file, the next start makes one backup more.
+    async fn keep_summary(&mut self, summary: Summary) {
+        let at_ms = self.made_at_ms;
+        let kept = Arc::new(BackupSummary { at_ms, summary });
+        self.summary = Some(kept.clone());
+        let folder = self.backups.dir().path().to_owned();
+        if let Err(error) = blocking(move || Ok(kept.save(&folder)?)).await {
+            tracing::warn!(%error, "could not save the summary of a backup");
+        }
+    }
+
+    fn has_all_withdrawals(&self, backup: &BackupReader, now: &Summary) -> bool {
+        self.summary.as_ref().is_some_and(|then| {
+            then.at_ms == backup.header().at_ms && !then.summary.is_outdated_by(now)
+        })
     }
 
     fn has_all_keys(&self, backup: &BackupReader) -> bool {
@@ -185,9 +226,13 @@ impl Schedule {
         (backup.header().at_ms + 1..=self.context.replica.now_ms()).contains(&at_ms)
     }
 
-    /// The backup that one for a new key replaces, so that frequent rotations do not displace those of earlier days.
-    /// Never one that may have the only copy of a key: after a destruction, or after a revert, which this process cannot tell.
-    fn newest_if_early(&self, own: &[BackupReader]) -> Option<PathBuf> {
+    /// The backup that an extra one replaces, so that frequent rotations and revocations do not displace those of earlier days.
+    /// Never one that may have the only copy of a secret: after a destruction, or after a revert, which this process cannot tell.
+    fn newest_if_early(
+        &self,
+        own: &[BackupReader],
+        destroyed: &[(VersionId, VersionMeta)],
+    ) -> Option<PathBuf> {
         let [newest, before] = own.first_chunk()?;
         let gap = newest.header().at_ms.checked_sub(before.header().at_ms)?;
         let is_kept = |(key, meta): &(Key, Arc<VersionMeta>)| {
@@ -196,8 +241,13 @@ impl Schedule {
                 .read(|state| Some(state.get(key.as_bytes())?.meta.revision));
             stored == Some(meta.revision) || self.contains(before, meta)
         };
-        let is_needless =
-            newest.header().at_ms == self.made_at_ms && self.made_with.iter().all(is_kept);
+        let then = &self.summary.as_ref()?.summary;
+        let is_only_copy = |(id, meta): &(VersionId, VersionMeta)| {
+            self.contains(newest, meta) && !then.has_destroyed(id) && !self.contains(before, meta)
+        };
+        let is_needless = newest.header().at_ms == self.made_at_ms
+            && self.made_with.iter().all(is_kept)
+            && !destroyed.iter().any(is_only_copy);
         (is_needless && Duration::from_millis(gap) < self.every).then(|| newest.path().to_owned())
     }
 

@@ -16,6 +16,7 @@ use holdfast_kernel::{
     context::findings::{Finding, invalid_record},
 };
 use holdfast_model::{
+    advice::rule_prefix,
     record::{Record, Violation, require},
     schema::ConfigSchema,
 };
@@ -103,7 +104,8 @@ fn check_publisher(
         || (!prefix.is_empty() && may(Capability::List, prefix));
     require(is_named, || {
         format!(
-            "a schema for the prefix {prefix:?} needs the right write:{folder}, which {identity} does not have"
+            "a schema for the prefix {prefix:?} needs the right write:{}, which {identity} does not have",
+            rule_prefix(&folder)
         )
     })
 }

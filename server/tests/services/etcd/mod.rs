@@ -18,7 +18,7 @@ use holdfast_server::node::Node;
 use tonic::transport::{Channel, Endpoint};
 
 /// A plaintext channel to a node's etcd API.
-fn plain(node: &Node) -> Channel {
+pub(crate) fn plain(node: &Node) -> Channel {
     let address = node.etcd_address().expect("it has a front");
     Endpoint::from_shared(format!("http://{address}"))
         .unwrap()

@@ -37,7 +37,7 @@ pub struct GrantedRule {
     pub rule: Rule,
     /// The rule's capabilities and those that they imply.
     capabilities: Capabilities,
-    /// The rule's keys for this identity.
+    /// The rule's keys for this identity. A rule with several ranges is granted once for each.
     range: KeyRange,
 }
 
@@ -69,16 +69,17 @@ impl Rights {
         let rules: Vec<GrantedRule> = roles
             .into_iter()
             .flat_map(|role| {
-                role.rules()
-                    .iter()
-                    .enumerate()
-                    .map(move |(index, rule)| GrantedRule {
+                let rules = role.rules().iter().enumerate();
+                rules.flat_map(move |(index, rule)| {
+                    let ranges = rule.ranges_for(name).into_iter();
+                    ranges.map(move |range| GrantedRule {
                         role: role.name().clone(),
                         index,
                         capabilities: implied(rule),
                         rule: rule.clone(),
-                        range: KeyRange::prefix(rule.prefix_for(name)),
+                        range,
                     })
+                })
             })
             .collect();
         let mut allowed = Capabilities::default();
@@ -88,7 +89,7 @@ impl Rights {
             let rule = &granted.rule;
             if rule.is_deny() || rule.is_reason_required() {
                 restricted = restricted.union(granted.capabilities);
-            } else if rule.prefix().is_empty() {
+            } else if granted.covers(Target::Cluster) {
                 allowed = allowed.union(granted.capabilities);
             }
             if !rule.is_deny() {
@@ -136,8 +137,11 @@ impl Rights {
                 granted.capabilities.contains(capability) && granted.rule.is_deny() == deny
             });
             let mut ranges: Vec<_> = rules.map(|granted| granted.range.clone()).collect();
-            ranges.sort_by(|one, other| one.start().cmp(other.start()));
-            // Two prefixes are nested or disjoint.
+            ranges.sort_by(|one, other| {
+                let wider_first = one.is_within(other).cmp(&other.is_within(one));
+                one.start().cmp(other.start()).then(wider_first)
+            });
+            // The ranges of rules are nested or disjoint.
             ranges.dedup_by(|later, earlier| later.is_within(earlier));
             ranges
         };
@@ -295,8 +299,8 @@ impl fmt::Display for GrantedRule {
 impl GrantedRule {
     fn covers(&self, target: Target<'_>) -> bool {
         match target {
-            Target::Cluster => self.rule.prefix().is_empty(),
-            Target::Key(key) => key.starts_with(self.range.start()),
+            Target::Cluster => self.range.start().is_empty(),
+            Target::Key(key) => self.range.contains(key),
             Target::Range(range) => range.is_within(&self.range),
         }
     }
@@ -304,7 +308,7 @@ impl GrantedRule {
     fn touches(&self, target: Target<'_>) -> bool {
         match target {
             Target::Cluster => true,
-            Target::Key(key) => key.starts_with(self.range.start()),
+            Target::Key(key) => self.range.contains(key),
             Target::Range(range) => range.overlaps(&self.range),
         }
     }

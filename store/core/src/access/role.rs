@@ -43,6 +43,14 @@ impl Role {
         &self.rules
     }
 
+    /// The same rights in today's reading, for a role whose rules are plain prefixes.
+    pub(super) fn with_final_stars(&self) -> Self {
+        Self {
+            name: self.name.clone(),
+            rules: self.rules.iter().map(Rule::with_final_star).collect(),
+        }
+    }
+
     /// Whether a rule allows `admin:policy`.
     pub(super) fn allows_policy(&self) -> bool {
         let mut allowing = self.rules.iter().filter(|rule| !rule.is_deny());

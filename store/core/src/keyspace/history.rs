@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use holdfast_proto::{Key, Timestamp};
+use holdfast_proto::{Key, Timestamp, ValueKind};
 use imbl::Vector;
 
 use crate::{
@@ -22,6 +22,8 @@ pub(crate) struct History {
     pub(crate) bytes: u64,
     /// Versions up to this revision were pruned. 0: none.
     pub(crate) pruned_until: u64,
+    /// The revision of the newest version that is a secret. 0: none. May stay when that is pruned, with all before it.
+    pub(crate) newest_secret: u64,
 }
 
 impl History {
@@ -63,7 +65,7 @@ impl History {
     }
 
     pub(super) fn push(&mut self, meta: Arc<VersionMeta>) {
-        self.bytes += budget_bytes(&meta);
+        self.count_in(&meta);
         self.versions.push_back(meta);
     }
 
@@ -72,9 +74,16 @@ impl History {
         let Err(index) = self.find(meta.revision.get()) else {
             return false;
         };
-        self.bytes += budget_bytes(&meta);
+        self.count_in(&meta);
         self.versions.insert(index, meta);
         true
+    }
+
+    fn count_in(&mut self, meta: &VersionMeta) {
+        self.bytes += budget_bytes(meta);
+        if meta.kind == Some(ValueKind::Sealed) {
+            self.newest_secret = self.newest_secret.max(meta.revision.get());
+        }
     }
 
     pub(super) fn pop_oldest(&mut self) -> Option<Arc<VersionMeta>> {

@@ -66,7 +66,7 @@ fn recovery(holders: &[(u64, &str)]) -> Body {
     }))
 }
 
-fn seal(name: &str, version: u64, epoch: u64) -> Body {
+pub(crate) fn seal(name: &str, version: u64, epoch: u64) -> Body {
     Body::Put(Put {
         put: PutOperation {
             seal: Some(Seal {
@@ -87,7 +87,7 @@ fn plain_put(name: &str, replaces_secret: bool) -> PutOperation {
     }
 }
 
-fn plain(name: &str, replaces_secret: bool) -> Body {
+pub(crate) fn plain(name: &str, replaces_secret: bool) -> Body {
     Body::Put(Put {
         put: plain_put(name, replaces_secret),
         expected: None,
@@ -95,7 +95,7 @@ fn plain(name: &str, replaces_secret: bool) -> Body {
 }
 
 /// A store with one member and a verified keyring.
-fn open_store() -> Store {
+pub(crate) fn open_store() -> Store {
     let mut store = Store::new();
     store.done(cluster_init());
     store.done(node_key(1, "k1"));

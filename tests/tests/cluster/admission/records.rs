@@ -33,7 +33,7 @@ async fn a_schema_acts_only_within_the_prefix_of_its_key() {
     .await;
     sam.refused(
         &format!("put schemas/shop/web/1 {}", schema("shop", "web")),
-        "write:schemas/shop,",
+        "write:schemas/shop*,",
     )
     .await;
     let newer = schema("shop/", "web").replace("\"version\"", "\"format\":2,\"version\"");

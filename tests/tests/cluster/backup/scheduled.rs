@@ -266,6 +266,35 @@ async fn new_encryption_keys_are_backed_up_at_once_and_displace_no_older_backup(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "ci: slow"]
+async fn withdrawals_are_backed_up_at_once_and_the_backup_before_a_destruction_stays() {
+    let mut cluster = Cluster::of(1).await.unwrap();
+    recovery::set_up(&cluster.context_file(), &cluster.folder().join("shares"))
+        .await
+        .unwrap();
+    log_copies(&cluster);
+    let (operator, mut made) = (Operator::of(&cluster), Vec::new());
+    operator.ok("put a 1").await;
+    operator.ok("grant add laptop reader revealer").await;
+    cluster.kill(0);
+    cluster.run(0).unwrap();
+    copies_another(&cluster, &mut made).await;
+    operator.ok("secret generate password").await;
+    operator.ok("grant remove laptop revealer").await;
+    cluster.kill(0);
+    cluster.run(0).unwrap();
+    copies_another(&cluster, &mut made).await;
+    operator.ok("secret destroy password --yes").await;
+    copies_another(&cluster, &mut made).await;
+    assert!(made.iter().all(|backup| backup.exists()), "{made:?}");
+    operator.ok("grant remove laptop reader").await;
+    copies_another(&cluster, &mut made).await;
+    made.remove(2);
+    made.reverse();
+    assert_eq!(backups(&cluster, 0), made);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn after_a_revert_a_new_key_is_backed_up_and_the_backup_of_the_lost_one_stays() {
     let mut cluster = Cluster::of(1).await.unwrap();
     recovery::set_up(&cluster.context_file(), &cluster.folder().join("shares"))

@@ -1,10 +1,7 @@
 //! `role`: named sets of access rules.
 
 use clap::Subcommand;
-use holdfast_client::{
-    AccessRole, Client, Entry, KeyRange, RangeOptions, ReadError, Rule, RuleError,
-};
-use holdfast_model::rollout::Rollout;
+use holdfast_client::{AccessRole, Client, KeyRange, RangeOptions, ReadError, Rule, RuleError};
 use serde_json::{Value as Json, json};
 
 use crate::{
@@ -16,7 +13,10 @@ use crate::{
 /// Show and change roles: sets of access rules that `kvctl grant` gives to identities
 ///
 /// A rule is CAPABILITIES:PREFIX, such as read,write:app/ for all keys that begin with app/, or read: for
-/// every key. Capabilities for keys are list, read (includes list), reveal (open secrets; reveal+reason
+/// every key. read:app allows the key app, its overrides and app/, and read:app* all keys that begin with app. A deny
+/// rule always covers all keys that begin with its prefix. Any * but a final one is refused.
+///
+/// Capabilities for keys are list, read (includes list), reveal (open secrets; reveal+reason
 /// requires a reason), write, create (new keys only), delete and lock. In a prefix, {identity} stands for the
 /// name of the caller, as in create:escrow/{identity}/. Capabilities without a prefix are admin:members,
 /// admin:policy, admin:keyring, admin:backup, admin:audit, admin:history, and admin:* for all of them.
@@ -65,7 +65,7 @@ pub(crate) struct NewRules {
     /// Rule that allows access; repeat the option for several
     #[arg(long, value_name = "RULE", value_parser = allow)]
     allow: Vec<Rule>,
-    /// Rule that denies access even if another rule allows it; repeat the option for several. A final * is left out
+    /// Rule that denies access even if another rule allows it; repeat the option for several
     #[arg(long, value_name = "RULE", value_parser = deny)]
     deny: Vec<Rule>,
 }
@@ -163,42 +163,32 @@ pub(super) async fn warn_of_surprises(session: &Session, client: &Client, rules:
     }
 }
 
-/// How a rule applies to other keys than it appears to.
+/// Why a rule probably applies to no key.
 async fn surprise(client: &Client, rule: &Rule) -> Option<String> {
-    let prefix = String::from_utf8_lossy(rule.prefix());
-    if prefix.contains('*') || prefix.split('/').any(|part| part == "+") {
-        let text = "applies only to keys that begin with exactly these characters; rules have no wildcards, and a prefix \
-                    such as app/ covers all keys below it";
-        return Some(text.to_owned());
+    let prefix = String::from_utf8_lossy(rule.beginning());
+    if prefix.split('/').any(|part| part == "+") {
+        return Some(
+            "applies only to keys with a + in that place, because + is no wildcard".into(),
+        );
     }
-    if rule.is_deny() && prefix.starts_with([' ', '/']) && first_keys(client, rule).await.is_empty()
-    {
-        return Some(format!(
+    let begins_oddly = rule.is_deny() && prefix.starts_with([' ', '/']);
+    (begins_oddly && !has_keys(client, rule).await).then(|| {
+        format!(
             "denies no key that you can see; check whether your keys begin with {:?}",
             &prefix[..1]
-        ));
-    }
-    // The record of a rollout is named after its prefix, without the last slash.
-    if !prefix.ends_with(char::is_alphanumeric) || prefix.starts_with(Rollout::PREFIX) {
-        return None;
-    }
-    let is_single_key = matches!(&first_keys(client, rule).await[..], [only] if only.key.as_bytes() == prefix.as_bytes());
-    (!is_single_key).then(|| {
-        format!("applies to every key that begins with {prefix}, also below {prefix}-other/; for one folder, write {prefix}/")
+        )
     })
 }
 
-/// Up to two keys to which a rule applies. None if the caller cannot list them.
-async fn first_keys(client: &Client, rule: &Rule) -> Vec<Entry> {
+/// False if the caller cannot list them.
+async fn has_keys(client: &Client, denial: &Rule) -> bool {
     let options = RangeOptions {
         keys_only: true,
-        limit: 2,
+        limit: 1,
         ..RangeOptions::default()
     };
-    let page = client
-        .range(KeyRange::prefix(rule.prefix().clone()), options)
-        .await;
-    page.map(|page| page.entries).unwrap_or_default()
+    let page = client.range(KeyRange::prefix(denial.beginning()), options);
+    page.await.is_ok_and(|page| !page.entries.is_empty())
 }
 
 async fn list(session: &Session, client: &Client, name: Option<&str>) -> Result<(), CommandError> {
@@ -245,12 +235,12 @@ pub(super) fn allow(text: &str) -> Result<Rule, RuleError> {
     Rule::parse(false, text)
 }
 
-/// A final `*` means the prefix before it. In `--allow` it does not, because existing scripts would then grant more.
+/// A denial needs no final `*`, and a node of the previous release would take it literally.
 fn deny(text: &str) -> Result<Rule, RuleError> {
     let rule = Rule::parse(true, text)?;
-    if rule.prefix().ends_with(b"*") {
-        Rule::parse(true, text.trim_end_matches('*'))
-    } else {
+    if rule.has_literal_star() {
         Ok(rule)
+    } else {
+        Ok(rule.without_final_star())
     }
 }

@@ -80,10 +80,7 @@ impl Delete {
             return show_keys(session, &client.without_records(), range).await;
         }
         let deleted = match &self.prefix {
-            Some(prefix) => {
-                self.delete_prefix(session, &client, prefix, options)
-                    .await?
-            }
+            Some(prefix) => self.delete_prefix(session, &client, prefix).await?,
             None => client.delete_range(range, options).await?,
         };
         if let (Some(key), 0) = (&self.key, deleted.deleted) {
@@ -117,16 +114,12 @@ impl Delete {
         session: &Session,
         client: &Client,
         prefix: &Prefix,
-        options: DeleteOptions,
     ) -> Result<Deleted, CommandError> {
         let lister = client.without_records();
         let mut listing = match Listing::read(&lister, prefix.range()).await {
-            Err(ReadError::Denied { .. }) => {
-                let deleted = client.delete_range(prefix.range(), options).await?;
-                session.output.warn(format_args!(
-                    "you may not list {prefix}, so the keys of locks were not left out"
-                ));
-                return Ok(deleted);
+            Err(denied @ ReadError::Denied { .. }) => {
+                return Err(CommandError::from(denied)
+                    .context("--prefix must list the keys, to leave out those of locks"));
             }
             listing => listing?,
         };
@@ -134,7 +127,7 @@ impl Delete {
         if keys > MAX_UNASKED as usize && session.prompt().is_some() {
             prompt::confirm_unless(self.yes, &format!("Delete {keys} keys below {prefix}?"))?;
         }
-        let deleted = listing.delete(&lister, &options.note).await?;
+        let deleted = listing.delete(&lister, &self.note).await?;
         warn_about_locks(&session.output, &listing.locks);
         Ok(deleted)
     }

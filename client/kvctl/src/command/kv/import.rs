@@ -181,9 +181,7 @@ impl Import {
         let imported = plan.apply_with(client, note, |done| bar.set_position(done as u64));
         let imported = imported.await;
         bar.finish_and_clear();
-        let imported = imported?;
-        secrets::warn_about_history(&session.output, client, secrets).await;
-        Ok(imported)
+        Ok(imported?)
     }
 
     /// The paths in registry files are absolute, so a file with a part of the settings may mean other keys.

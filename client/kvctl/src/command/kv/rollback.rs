@@ -3,7 +3,7 @@
 use std::{pin::pin, time::Duration};
 
 use holdfast_client::{
-    Client, Entry, HistoryOptions, Key, KeyRange, Revision, Value, WriteError,
+    Client, Entry, HistoryOptions, Key, KeyRange, Revision, WriteError,
     kv::{Batches, RollbackOptions, RollbackRemarks},
     limits,
 };
@@ -43,7 +43,7 @@ pub(crate) struct Rollback {
     #[arg(long)]
     prefix: bool,
 
-    /// Give a key that has become a secret its older value as plaintext, instead of encrypting that value
+    /// Give a key that has become a secret its older value as plaintext, instead of encrypting that value. Needs the right to reveal
     #[arg(long)]
     replace_secret: bool,
 
@@ -239,12 +239,7 @@ async fn show_changes(
 ) -> Result<(), CommandError> {
     let (diff, remarks) = client.preview_rollback(range, rollback.to).await?;
     rollback.warn(&session.output, &remarks);
-    let mut differences = diff.differences;
-    for then in differences.iter_mut().flat_map(|one| &mut one.before) {
-        if !rollback.replace_secret && remarks.were_plain.binary_search(&then.key).is_ok() {
-            then.value = Some(Value::Sealed(Default::default()));
-        }
-    }
+    let differences = diff.differences;
     if differences.len() > limits::TRANSACTION_OPERATIONS {
         session
             .output

@@ -97,9 +97,19 @@ impl Put {
         let copy = secret.clone();
         let written = secrets.put_with(self.key.clone(), secret, options).await?;
         crate::similar_keys::warn(&session.output, &client, [&self.key]).await;
-        let stored = (copy, written.revision);
+        let revision = written.revision;
         super::written(session, &self.key, written)?;
-        plain_versions::check(session, &client, &self.key, stored, self.forget_history).await
+        if !self.forget_history {
+            return Ok(());
+        }
+        let forgotten = plain_versions::forget(&client, &self.key, copy, revision).await;
+        let context = "the secret is stored, but --forget-history has failed";
+        if forgotten.map_err(|error| error.context(context))? {
+            session
+                .output
+                .info("the older versions were removed; backups made earlier still contain them");
+        }
+        Ok(())
     }
 
     fn read_secret(&self, session: &Session) -> Result<Secret, CommandError> {

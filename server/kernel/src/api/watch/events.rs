@@ -132,7 +132,7 @@ pub(super) fn older(
         let revision = events[0].now.revision.get();
         let events = events
             .iter()
-            .map(|event| older_event(store, event, previous))
+            .map(|event| older_event(state, store, event, previous))
             .collect::<Result<Vec<_>, _>>()?;
         bytes += events.iter().map(size).sum::<usize>();
         batch.push(revision, events.into_iter());
@@ -143,13 +143,19 @@ pub(super) fn older(
     Ok(Older::Kept(batch, changes.next - 1))
 }
 
-fn older_event(store: &Store, event: &OlderEvent, previous: bool) -> Result<v1::Event, Status> {
+fn older_event(
+    state: &State,
+    store: &Store,
+    event: &OlderEvent,
+    previous: bool,
+) -> Result<v1::Event, Status> {
     let value = match &event.value {
         Some(located) => Some(history::value_at(store, located)?),
         None => None,
     };
     let before = match &event.before {
         Some((meta, located)) if previous => Some(convert::version(
+            state,
             &event.key,
             meta,
             Some(history::value_at(store, located)?),
@@ -163,7 +169,7 @@ fn older_event(store: &Store, event: &OlderEvent, previous: bool) -> Result<v1::
     };
     Ok(v1::Event {
         r#type: kind.into(),
-        entry: Some(convert::version(&event.key, &event.now, value)),
+        entry: Some(convert::version(state, &event.key, &event.now, value)),
         previous: before,
     })
 }

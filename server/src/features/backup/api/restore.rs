@@ -14,7 +14,7 @@ use holdfast_kernel::{
     admission::{records, review::rehearse_all},
     api::{
         convert,
-        range_write::{Plan, RangeWrite, as_secret, is_leased, is_secret, plain_put},
+        range_write::{Plan, RangeWrite, as_secret, is_leased, is_published, is_secret, plain_put},
     },
     audit::{Entry as AuditEntry, action},
     context::{NodeContext, deadline},
@@ -82,7 +82,7 @@ pub(super) async fn restore(
         keyring,
         range,
         sync: request.sync,
-        replaces_secrets: request.replace_secrets,
+        replacer: request.replace_secrets.then(|| caller.clone()),
     };
     let unwritten = write.clone();
     let plan = move |state: &State| {
@@ -215,7 +215,8 @@ struct Planner {
     keyring: Option<Keyring>,
     range: KeyRange,
     sync: bool,
-    replaces_secrets: bool,
+    /// The caller, if it has asked for plain values in place of secrets.
+    replacer: Option<Caller>,
 }
 
 impl Planner {
@@ -255,7 +256,7 @@ impl Planner {
     ) -> Result<Option<v1::PutOperation>, Status> {
         let now = state.get(key.as_bytes());
         let was_plain = !matches!(then.value, Value::Sealed(_));
-        if was_plain && (self.replaces_secrets || !is_secret(state, key)) {
+        if was_plain && self.stays_plain(state, key, then)? {
             let differs = now.is_none_or(|now| now.value != then.value);
             return Ok(differs.then(|| plain_put(key, then.value.clone())));
         }
@@ -273,6 +274,15 @@ impl Planner {
             return Ok(None);
         }
         envelopes::seal(&self.context.keys, state, key, &wanted).map(Some)
+    }
+
+    fn stays_plain(&self, state: &State, key: &Key, then: &Entry) -> Result<bool, Status> {
+        // The backup may be of a lost history, whose revisions do not tell what has followed.
+        if !is_secret(state, key) && !state.is_concealed(key, &then.meta) {
+            return Ok(true);
+        }
+        let replacer = self.replacer.as_ref().map(|caller| caller.permit(state));
+        is_published(replacer.as_ref(), key)
     }
 
     fn saved_secret(&self, state: &State, key: &Key) -> Result<Option<SecretBytes>, Status> {

@@ -40,7 +40,7 @@ pub(crate) struct Restore {
     #[arg(long)]
     sync: bool,
 
-    /// Give a key that has become a secret its older value as plaintext, instead of encrypting that value
+    /// Give a key that has become a secret its older value as plaintext, instead of encrypting that value. Needs the right to reveal
     #[arg(long)]
     replace_secret: bool,
 

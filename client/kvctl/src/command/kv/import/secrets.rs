@@ -10,9 +10,7 @@ use holdfast_client::{
 };
 use holdfast_model::layer::field_of_null_mark;
 
-use crate::{
-    command::secret::plain_versions, error::CommandError, output::Output, passwords::parts,
-};
+use crate::{error::CommandError, output::Output, passwords::parts};
 
 /// Settings that are stored as secrets.
 #[derive(Clone, Default)]
@@ -165,23 +163,6 @@ impl Secrets {
     /// The secrets with their keys and types.
     pub(crate) fn into_pairs(self) -> Vec<(Key, Secret)> {
         self.keys.into_iter().zip(self.values).collect()
-    }
-}
-
-/// Names the secrets whose plaintext values stay in the history.
-pub(crate) async fn warn_about_history(output: &Output, client: &Client, keys: &[Key]) {
-    let mut readable = Vec::new();
-    for key in keys {
-        if plain_versions::number(client, key).await > 0 {
-            readable.push(key.to_string());
-        }
-    }
-    if !readable.is_empty() {
-        output.warn(format_args!(
-            "older plaintext values can still be read in the history of {}; `kvctl secret put KEY --forget-history` \
-             removes them",
-            readable.join(", ")
-        ));
     }
 }
 

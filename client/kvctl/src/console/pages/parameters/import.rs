@@ -129,11 +129,10 @@ pub(in crate::console::pages) async fn apply(console: &Console, request: &Reques
     let (plan, secrets) = decided(&dry_run, |number| {
         encryption::is_chosen(request, &offer_field(number))
     })?;
-    let (note, output) = (request.text("note"), Output::collecting());
+    let note = request.text("note");
     let keys = count((plan.changes().len() + secrets.len()) as u64, "key");
     plan.apply(&console.client, &note).await?;
-    import::secrets::warn_about_history(&output, &console.client, &secrets).await;
-    let result = html! { (Tone::Good.message(format!("{keys} imported."))) (warnings(output)) };
+    let result = html! { (Tone::Good.message(format!("{keys} imported."))) };
     Ok(Reply::Done(
         Link::to("parameters").with("prefix", dry_run.prefix),
         result,

@@ -1,0 +1,73 @@
+//! The keys that a rule covers.
+//!
+//! Before cluster version 5, the text of every rule is a plain prefix. [`Rule::with_final_star`] and
+//! [`Rule::without_final_star`] translate between the two readings.
+
+use bytes::Bytes;
+
+use super::{Rule, with_name};
+use crate::{KeyRange, limits};
+
+#[doc(hidden)]
+impl Rule {
+    /// The keys that the rule covers for the identity with this name, as disjoint ranges.
+    pub fn ranges_for(&self, name: &str) -> Vec<KeyRange> {
+        if !self.names_key() {
+            return vec![KeyRange::prefix(with_name(self.beginning(), name))];
+        }
+        let folder = with_name(&followed_by(&self.prefix, b'/'), name);
+        let key = &folder[..folder.len() - 1];
+        vec![
+            KeyRange::between(key, Some(followed_by(key, 0))),
+            KeyRange::prefix(&folder),
+            KeyRange::prefix(followed_by(key, b'@')),
+        ]
+    }
+
+    /// The prefix without its final `*`.
+    pub fn beginning(&self) -> &[u8] {
+        self.prefix.strip_suffix(b"*").unwrap_or(&self.prefix[..])
+    }
+
+    /// Whether the rule has a `*` that matches only itself.
+    pub fn has_literal_star(&self) -> bool {
+        self.beginning().contains(&b'*')
+    }
+
+    /// Whether the rule has an `{identity}` that matches only itself, because it would also match longer names.
+    pub fn has_literal_identity(&self) -> bool {
+        self.has_identity() && self.ranges_for("one") == self.ranges_for("other")
+    }
+
+    /// The rule that covers all keys that begin with exactly the text of this one.
+    #[must_use]
+    pub fn with_final_star(&self) -> Self {
+        let needs_star = self.names_key() || self.prefix.ends_with(b"*");
+        // No key continues a prefix of the greatest length.
+        if !needs_star || self.prefix.len() == limits::KEY_BYTES {
+            return self.clone();
+        }
+        Self {
+            prefix: followed_by(&self.prefix, b'*'),
+            ..self.clone()
+        }
+    }
+
+    /// The rule whose prefix is the [beginning](Self::beginning) of this one.
+    #[must_use]
+    pub fn without_final_star(&self) -> Self {
+        Self {
+            prefix: Bytes::copy_from_slice(self.beginning()),
+            ..self.clone()
+        }
+    }
+
+    /// Whether it allows one key, with its overrides and its folder.
+    fn names_key(&self) -> bool {
+        !self.deny && !matches!(self.prefix.last(), None | Some(b'/' | b'*'))
+    }
+}
+
+fn followed_by(bytes: &[u8], last: u8) -> Bytes {
+    [bytes, &[last]].concat().into()
+}
