@@ -1,7 +1,7 @@
 //! A whole product with an embedded replica: a shop that its customer manages on one admin page.
 //!
 //! ```sh
-//! for name in CLUSTER_SECRET RECOVERY_SECRET PASSPHRASE ADMIN_PASSWORD; do export $name=$(openssl rand -hex 32); done
+//! for name in CLUSTER_SECRET RECOVERY_SECRET ADMIN_PASSWORD; do export $name=$(openssl rand -hex 32); done
 //! export ADDRESSES=127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103
 //! shop() { cargo run -p holdfast-server --example embedded_service -- "$@"; }
 //! shop /tmp/a 127.0.0.1:8441 127.0.0.1:7101 &
@@ -70,12 +70,8 @@ async fn main() -> anyhow::Result<()> {
     let replica = Embedded::new(dir)
         .listen(listen)
         .cluster(var("CLUSTER_SECRET")?, var("ADDRESSES")?.split(','))
-        .recovery_secret(var("RECOVERY_SECRET")?)
-        .passphrase(var("PASSPHRASE")?);
-    let context = replica.dir().join("context");
+        .recovery_secret(var("RECOVERY_SECRET")?);
     let node = replica.start().await?;
-    // The passphrase does not protect the key for `kvctl` in this folder. If the removal fails, a finding says so.
-    let _ = std::fs::remove_dir_all(context);
     let shop = open(&node).await?;
     tokio::select! {
         result = serve(https, &shop, &password) => result?,

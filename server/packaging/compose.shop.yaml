@@ -1,7 +1,8 @@
 # A service that reads a secret from the files of its sidecar. Save this beside compose.yaml as compose.override.yaml.
 
 services:
-  # Runs at each `up`, and acts only while the sidecar has no identity. It uses the administrator's context in the folder of n1.
+  # Runs at each `up`, and acts only while the sidecar has no identity. It makes itself an administrator with the folder of n1
+  # and the cluster secret, and keeps that key in memory.
   setup:
     image: holdfast
     command:
@@ -10,6 +11,8 @@ services:
       - |
         cd /var/lib/kvagent
         [ ! -d identity ] || exit 0
+        kvd operator renew --cluster-secret-file /run/secrets/cluster --out /tmp/admin >/dev/null
+        export HOLDFAST_CONTEXT=/tmp/admin/admin.toml
         kvctl status --wait healthy --timeout 5m
         kvctl list shop/ | grep -q '^shop/password ' || kvctl secret generate shop/password
         kvctl role set shop --allow read,reveal:shop/
@@ -18,6 +21,8 @@ services:
         mv new identity
     environment:
       HOLDFAST_NODE_DIR: /var/lib/holdfast/node
+    secrets: [cluster]
+    tmpfs: [/tmp]
     volumes: ["n1:/var/lib/holdfast:ro", "shop-agent:/var/lib/kvagent"]
     depends_on:
       n1: { condition: service_healthy }

@@ -4,6 +4,7 @@ mod error;
 mod founding;
 mod list;
 mod newcomer;
+mod protection;
 mod repair;
 mod secrets;
 mod start;
@@ -22,7 +23,7 @@ use holdfast_kernel::{
 };
 use holdfast_os::net::look_up;
 use holdfast_proto::NodeName;
-use holdfast_seal::{Protector, RecoveryKey, SecretBytes};
+use holdfast_seal::{RecoveryKey, SecretBytes};
 use zeroize::Zeroizing;
 
 pub use self::error::{BootstrapError, EmbeddedError};
@@ -68,7 +69,9 @@ pub struct Embedded {
     listen: Option<String>,
     advertise: Option<String>,
     etcd: Option<String>,
-    passphrase: Option<String>,
+    passphrase: Option<Zeroizing<String>>,
+    /// Of systemd. Only `kvd` has one.
+    pub(crate) credential: Option<Zeroizing<Vec<u8>>>,
     recovery_secret: Option<Zeroizing<String>>,
     origin: Origin,
     pub(crate) wait_reason: WaitReason,
@@ -109,6 +112,7 @@ impl Embedded {
             advertise: None,
             etcd: None,
             passphrase: None,
+            credential: None,
             recovery_secret: None,
             origin: Origin::None,
             wait_reason: WaitReason::default(),
@@ -169,10 +173,10 @@ impl Embedded {
         self
     }
 
-    /// Encrypts the keys of a new replica on disk with a passphrase, which every start then needs.
+    /// Encrypts the replica's keys on disk with a passphrase, which every later start needs. The passphrase cannot be changed.
     ///
-    /// By default, only the mode of their files protects the keys. A folder that was created without a passphrase stays
-    /// unencrypted, and its start logs a warning.
+    /// Most programs need none, because the secrets of [`Embedded::cluster`] and [`Embedded::recovery_secret`] encrypt the
+    /// keys. A passphrase takes their place, also in an existing folder. Use one if these secrets are on the replica's disk.
     ///
     /// # Examples
     ///
@@ -184,7 +188,7 @@ impl Embedded {
     /// # Ok(()) }
     /// ```
     pub fn passphrase(mut self, passphrase: impl Into<String>) -> Self {
-        self.passphrase = Some(passphrase.into());
+        self.passphrase = Some(Zeroizing::new(passphrase.into()));
         self
     }
 
@@ -195,6 +199,9 @@ impl Embedded {
     ///
     /// The lowest address founds the cluster, and only when every listed replica proves the secret, has the same list, and has
     /// neither a cluster nor a begun join. [`Node::is_new_cluster`] tells whether that has happened.
+    ///
+    /// With [`Embedded::recovery_secret`], the replica encrypts its keys so that each of the two secrets opens them. To change
+    /// the cluster's secret, restart the replicas with the new one.
     ///
     /// A replica whose address has changed keeps its data and its membership, also if all addresses change. If the secret has
     /// changed too, the folder is a copy, and needs [`Embedded::recover`].
@@ -233,7 +240,8 @@ impl Embedded {
     /// Sets the secret that opens the cluster's backups, and makes secrets work from the first start.
     ///
     /// The cluster's recovery key is derived from this secret. The secret has at least 32 random characters, differs from the
-    /// secret of [`Embedded::cluster`], and is never stored. **Whoever has it and a backup can read every secret.**
+    /// secret of [`Embedded::cluster`], and is never stored. **Whoever has it and a backup or a replica's folder can read every
+    /// secret.**
     ///
     /// If the cluster has another verified recovery key, that key stays until you call [`Embedded::replace_recovery_key`]. A
     /// warning and a finding report the difference.
@@ -281,15 +289,15 @@ impl Embedded {
     ///
     /// After an error, nothing is left running.
     ///
-    /// * [`EmbeddedError::Bootstrap`], [`EmbeddedError::RecoverySecret`], [`EmbeddedError::Name`] or [`EmbeddedError::Token`]
-    ///   if an argument cannot be used.
+    /// * [`EmbeddedError::Bootstrap`], [`EmbeddedError::RecoverySecret`], [`EmbeddedError::EmptyPassphrase`],
+    ///   [`EmbeddedError::Name`] or [`EmbeddedError::Token`] if an argument cannot be used.
     /// * [`EmbeddedError::Missing`] if the folder has no replica, and you have named no cluster.
     /// * [`EmbeddedError::Dir`] if the folder is in use, has other content, or is that of a fenced replica.
     /// * [`EmbeddedError::Copy`] if the folder is a copy from another cluster.
     /// * [`EmbeddedError::AddressTaken`] if the replica has moved to the address of another member.
     /// * [`EmbeddedError::Init`] or [`EmbeddedError::Join`] if a new replica cannot found or join the cluster. A replica that has
     ///   lost its folder is refused until you call [`Embedded::replace`].
-    /// * [`EmbeddedError::Start`] if the port is in use, the passphrase is wrong, or the member was removed or runs elsewhere.
+    /// * [`EmbeddedError::Start`] if the port is in use, no secret opens the keys, or the member was removed or runs elsewhere.
     ///
     /// # Examples
     ///
@@ -400,18 +408,27 @@ impl Embedded {
             .map_err(|source| EmbeddedError::Name { name, source })
     }
 
-    fn key_protector(&self) -> Protector {
-        match self.passphrase {
-            Some(_) => Protector::Passphrase,
-            None => Protector::File,
+    fn unlock(&self) -> Result<KeyUnlock, EmbeddedError> {
+        if self.passphrase.as_ref().is_some_and(|it| it.is_empty()) {
+            return Err(EmbeddedError::EmptyPassphrase);
         }
+        let cluster_secret = match &self.origin {
+            Origin::Listed(shared) => Some(shared.secret.as_str()),
+            _ => None,
+        };
+        let copy = |bytes: &[u8]| SecretBytes::new(bytes.to_vec());
+        Ok(KeyUnlock {
+            passphrase: self.passphrase.as_ref().map(|it| copy(it.as_bytes())),
+            credential: self.credential.as_ref().map(|it| copy(it)),
+            ..KeyUnlock::of_secrets(cluster_secret, self.recovery_key()?)
+        })
     }
 
-    fn unlock(&self) -> KeyUnlock {
-        match self.passphrase.clone() {
-            Some(passphrase) => KeyUnlock::Passphrase(SecretBytes::new(passphrase.into_bytes())),
-            None => KeyUnlock::Nothing,
-        }
+    /// Encrypts the keys of a folder that was just created, because its first start may fail or never come.
+    fn protect_new(&self, mut dir: NodeDir) -> Result<NodeDir, EmbeddedError> {
+        dir.unlock_with(self.unlock()?);
+        dir.protect_keys()?;
+        Ok(dir)
     }
 
     fn init_options(&self) -> Result<InitOptions, EmbeddedError> {
@@ -423,7 +440,7 @@ impl Embedded {
             advertise: self.advertise.clone(),
             http: None,
             etcd: self.etcd.clone(),
-            key_protector: self.key_protector(),
+            key_protector: self.unlock()?.protector(),
         })
     }
 
@@ -439,7 +456,7 @@ impl Embedded {
             advertise: self.advertise.clone(),
             http: None,
             etcd: self.etcd.clone(),
-            key_protector: self.key_protector(),
+            key_protector: self.unlock()?.protector(),
             token,
             patience: timeout,
         })

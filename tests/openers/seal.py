@@ -145,12 +145,18 @@ def padded_length(length):
     return -(-length // step) * step
 
 
-def open_node_key(file, secret):
+def open_node_key(file, secret, recovery):
     expect(file[:9] == b"HFNODKEY\x01", "no node key")
     protector = file[9]
     if protector == 1:
         expect(blake3.hash(file[:74]) == file[74:], "the node key is damaged")
         seed = file[42:74]
+    elif protector == 4:
+        key = blake3.derive_key("holdfast-seal 2027-01 node key: cluster secret", secret)
+        seed = unseal(key, binding("holdfast-seal/1 node key", file[:2426]), file[2426:])
+        bound_to = binding("holdfast-seal/1 node key for recovery", file[:1258])
+        expect(file[42:1258] == recovery.public, "another recovery key")
+        expect(recovery.open(bound_to, file[1258:2426]) == seed, "the two wraps differ")
     else:
         header = 42 if protector == 3 else 70
         if protector == 2:
@@ -268,13 +274,14 @@ def main():
     given = json.load(sys.stdin)
     lineage, member = given["lineage"], given["member"]
     records = given["epochs"]
+    recovery = combine(given["shares"])
     nodes = [
-        open_node_key(hexed(file["file"]), hexed(file["secret"])) for file in given["node_keys"]
+        open_node_key(hexed(file["file"]), hexed(file["secret"]), recovery)
+        for file in given["node_keys"]
     ]
     node = nodes[0]
     newest = open_epoch(node, lineage, records[-1], hexed(given["wrap"]), ("member", member))
     keyring = open_keyring(newest, records)
-    recovery = combine(given["shares"])
     recovered = open_epoch(
         recovery, lineage, records[-1], hexed(given["recovery_wrap"]), ("recovery", 0)
     )

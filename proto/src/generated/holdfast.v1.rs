@@ -4067,6 +4067,9 @@ pub struct NodeReport {
     /// listed addresses at which the cluster has no member
     #[prost(string, repeated, tag = "39")]
     pub not_joined: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// of an embedded or listed replica: why the keys in its folder lack protection
+    #[prost(string, tag = "40")]
+    pub unprotected: ::prost::alloc::string::String,
 }
 /// A client whose certificate was refused in the last minutes.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -34,7 +34,7 @@ pub struct ReplicaList {
 impl ReplicaList {
     pub fn new(secret: &str, addresses: Vec<String>, own: String) -> Self {
         let key = |text: &str| blake3::derive_key("holdfast 1 bootstrap secret", text.as_bytes());
-        let line = secret.trim_end_matches(['\r', '\n']);
+        let line = without_final_newline(secret);
         Self {
             secret: key(secret),
             spellings: [line, &format!("{line}\n"), &format!("{line}\r\n"), secret].map(key),
@@ -124,6 +124,11 @@ impl ReplicaList {
         };
         Ok(!has_secret && !overlap(&earlier, &self.addresses).await)
     }
+}
+
+/// The cluster secret itself. The text of a file may have a newline after it.
+pub(crate) fn without_final_newline(secret: &str) -> &str {
+    secret.trim_end_matches(['\r', '\n'])
 }
 
 /// Whether two lists have an address in common, in whichever spelling.

@@ -10,6 +10,7 @@ mod list;
 mod operator;
 mod ready;
 mod recover;
+mod secret_files;
 mod set_address;
 mod start;
 
@@ -64,8 +65,8 @@ pub struct Arguments {
 enum Command {
     /// Create a new cluster of one node
     ///
-    /// Writes the node's folder, with the cluster's own certificate authority (CA) and a context for its
-    /// first operator. Start the node with `kvd run`, or add --start, which also writes a recovery kit and prints
+    /// Writes the node's folder, with the cluster's own certificate authority (CA). A folder without
+    /// --key-protector also has a context for the first operator. Start the node with `kvd run`, or add --start, which also writes a recovery kit and prints
     /// the commands for further nodes.
     #[command(after_help = "Example:\n  kvd init --listen n1:7101 --start")]
     Init(InitArguments),
@@ -85,8 +86,8 @@ enum Command {
     /// Create a cluster of one node from a backup
     ///
     /// For the loss of all nodes. The cluster has the keys, the history and the secrets of the old one. Without
-    /// --keep-identity it has a new id, a new CA and a new operator context: nodes and clients of the old cluster
-    /// cannot connect. Start the node with `kvd run`; further nodes join as usual.
+    /// --keep-identity it has a new id and a new CA: nodes and clients of the old cluster cannot connect. With both
+    /// secret files, the node encrypts its keys as under `kvd run`. Start the node with `kvd run`; further nodes join as usual.
     #[command(
         after_help = "Example:\n  kvd restore --keep-identity --from shop.backup --shares-file shares.txt --dir /var/lib/holdfast --listen n1:7101"
     )]
@@ -105,7 +106,7 @@ enum Command {
     SetAddress(SetAddressArguments),
     /// Give an operator a new certificate, on the machine of a voter
     ///
-    /// For an operator whose certificate has expired. Needs no connection and no certificate, but access to the node's
+    /// For an operator whose certificate has expired, or who has none. Needs no connection and no certificate, but access to the node's
     /// folder; the node may be running.
     #[command(subcommand)]
     #[command(after_help = "Example:\n  kvd operator renew --dir /var/lib/holdfast")]
@@ -310,7 +311,7 @@ fn print_next_steps(dir: &NodeDir, path: &Path) {
             "Only this machine reaches the node, because it listens on {listen}; `kvd set-address` changes that.\n"
         );
     }
-    anstream::println!("Next:\n\n  {}", start_command(path));
+    anstream::println!("Next:\n\n  {}", start_command(path, dir.protector()));
     if let Some(context) = dir.context() {
         let context = path.join(context.strip_prefix(dir.path()).unwrap_or(&context));
         anstream::println!(
@@ -318,18 +319,36 @@ fn print_next_steps(dir: &NodeDir, path: &Path) {
             absolute(&context).display()
         );
     }
-    if dir.exposes_context() {
-        anstream::println!(
-            "\nThe key protector does not cover that context. Move its folder off this machine."
-        );
+}
+
+/// A protected folder has no context of an administrator.
+fn print_how_to_get_context(dir: &NodeDir, path: &Path) {
+    if dir.context().is_none() {
+        anstream::println!("  {} # for a context", renew_command(path, dir.protector()));
     }
 }
 
-fn start_command(path: &Path) -> String {
+fn renew_command(path: &Path, protector: Protector) -> String {
+    let options = match protector {
+        Protector::File => "",
+        Protector::Secrets => " --cluster-secret-file FILE --out FOLDER",
+        _ => " --out FOLDER",
+    };
+    let path = absolute(path);
+    format!("kvd operator renew --dir {}{options}", path.display())
+}
+
+fn start_command(path: &Path, protector: Protector) -> String {
     if service_dir::is(path) && service_dir::has_unit() {
         "systemctl enable --now holdfast".to_owned()
     } else {
-        format!("kvd run --dir {}", absolute(path).display())
+        let options = match protector {
+            Protector::Secrets => {
+                " --members LIST --cluster-secret-file FILE --recovery-secret-file FILE"
+            }
+            _ => "",
+        };
+        format!("kvd run --dir {}{options}", absolute(path).display())
     }
 }
 
@@ -362,7 +381,9 @@ fn reachable(text: &str) -> Result<String, String> {
 }
 
 fn protector(text: &str) -> Result<Protector, String> {
-    Protector::from_name(text).ok_or_else(|| "file, passphrase or systemd".to_owned())
+    // A node with a list of members gets that one by itself.
+    let chosen = Protector::from_name(text).filter(|it| *it != Protector::Secrets);
+    chosen.ok_or_else(|| "file, passphrase or systemd".to_owned())
 }
 
 fn base_port(text: &str) -> Result<u16, String> {

@@ -5,7 +5,7 @@ mod monitoring;
 
 use std::{io, path::PathBuf, time::Duration};
 
-use holdfast_kernel::dir::{DirError, NodeDir, NodeKeyFileError, node_key};
+use holdfast_kernel::dir::{DirError, KeyUnlock, NodeDir, NodeKeyFileError};
 use holdfast_os::StopSignals;
 use tokio::runtime::{Builder, Runtime};
 
@@ -78,9 +78,8 @@ pub(crate) fn run(options: &RunOptions) -> Result<(), RunError> {
     let mut owner = AsOwner::of(&options.dir)?;
     let mut dir = NodeDir::open(owner.path())?;
     configure(&mut dir, options)?;
-    if !dir.configuration().witness {
-        dir.unlock_with(owner.as_caller(|| node_key::unlock(&dir, options.passphrase_fd))??);
-    }
+    let ask = || KeyUnlock::default().ask_for(&dir, options.passphrase_fd);
+    dir.unlock_with(owner.as_caller(ask)??);
     owner.make_permanent()?;
     runtime()?.block_on(async {
         let stop = StopSignals::listen()?;

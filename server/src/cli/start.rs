@@ -9,7 +9,7 @@ pub(super) mod unit;
 use std::path::{Path, PathBuf};
 
 /// An absolute path without links, as far as it exists.
-fn resolved(path: &Path) -> PathBuf {
+pub(super) fn resolved(path: &Path) -> PathBuf {
     let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     let found = path.ancestors().find_map(|existing| {
         let mut real = existing.canonicalize().ok()?;

@@ -35,6 +35,9 @@ pub enum EmbeddedError {
     /// The recovery secret cannot be used.
     #[error("the recovery secret {0}; generate one with `openssl rand -hex 32`")]
     RecoverySecret(&'static str),
+    /// The passphrase is empty.
+    #[error("the passphrase is empty; set one, or start without it")]
+    EmptyPassphrase,
     /// The new address of this replica is that of another member.
     #[error(
         "this folder is that of the replica at {stored}, and {address} belongs to another member; nothing was changed; give each \
@@ -51,7 +54,7 @@ pub enum EmbeddedError {
     #[error(
         "{} is a copy from another cluster, because its secret and all addresses of its list have changed; no other node was \
          contacted. If it is the original, first start it with the new secret and its earlier addresses. To make a copy a cluster \
-         of its own, run `kvd recover` on it (a program that has not done so at its previous start calls `Embedded::recover`), \
+         of its own, run `kvd recover` on it with the secrets of this start (a program that has not done so at its previous start calls `Embedded::recover`), \
          and start the other replicas with empty folders",
         .0.display()
     )]

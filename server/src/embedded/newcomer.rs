@@ -44,6 +44,7 @@ pub(super) fn arrive<'a>(
             },
         };
         replica.node_name()?;
+        replica.unlock()?;
         let (listener, _) = bind(&replica.listen_address()).await?;
         let (stage, current) = watch::channel(stage);
         let greeter = Greeter {
@@ -86,7 +87,7 @@ async fn take_steps(
                     founders,
                     ..Starts::default()
                 };
-                return remember(found(replica, list)?, list, starts);
+                return replica.protect_new(remember(found(replica, list)?, list, starts)?);
             }
             Step::Join(cluster, members) => {
                 stage.send_replace(joining.clone());
@@ -113,7 +114,7 @@ async fn take_steps(
                             replaces: replaces && is_new,
                             ..Starts::default()
                         };
-                        return remember(dir, list, starts);
+                        return replica.protect_new(remember(dir, list, starts)?);
                     }
                 }
             }

@@ -18,6 +18,7 @@ use holdfast_kernel::{
         greeting::{self, Stage},
     },
 };
+use holdfast_seal::Protector;
 
 use super::{Embedded, EmbeddedError, newcomer};
 use crate::features::{
@@ -79,7 +80,8 @@ impl Embedded {
     /// **Writes that had not reached this replica are lost.** The other replicas join again if they start with empty folders.
     ///
     /// If the previous start of the folder has called `recover` too, the call logs a warning, and the recovery does nothing. A
-    /// copy of a folder, whose secret and addresses have all changed, becomes a cluster with a new id and CA.
+    /// copy of a folder, whose secret and addresses have all changed, becomes a cluster with a new id and CA. It needs the
+    /// recovery secret of the original.
     ///
     /// # Errors
     ///
@@ -89,7 +91,7 @@ impl Embedded {
     /// * [`RecoverError::NotMember`], [`RecoverError::KeyringClosed`] or [`RecoverError::Damaged`] if this replica lacks data or
     ///   keys. Recover another one, or use [`Embedded::restore`].
     /// * [`RecoverError::Dir`] if the folder has no replica or is in use, and [`RecoverError::NodeKey`] if its key does not open.
-    /// * [`RecoverError::List`] if the arguments of [`Embedded::cluster`] cannot be used.
+    /// * [`RecoverError::List`] if the secrets or the addresses cannot be used.
     ///
     /// # Examples
     ///
@@ -111,14 +113,11 @@ impl Embedded {
     fn examine(&self) -> BoxFuture<'_, Result<Recovery, RecoverError>> {
         Box::pin(async move {
             let mut dir = NodeDir::open_to_recover(&self.dir)?;
-            dir.unlock_with(self.unlock());
-            let list = self
-                .list()
-                .map_err(|error| RecoverError::List(Box::new(error)))?;
-            let is_copy = match &list {
-                Some(list) => self.note_if_copy(&dir, list).await?,
-                None => false,
-            };
+            let unusable = |error: EmbeddedError| RecoverError::List(Box::new(error));
+            let list = self.list().map_err(|error| unusable(error.into()))?;
+            let is_copy = self.note_if_copy(&dir, list.as_ref()).await?;
+            dir.unlock_with(self.unlock().map_err(unusable)?);
+            dir.check_unlock()?;
             let generation = own_generation(&dir)?;
             if dir.update_starts(|starts| starts.recover.call(*PROCESS, generation))? {
                 let repeated = Recovery::repeated(&dir)?;
@@ -145,8 +144,11 @@ impl Embedded {
     pub(super) async fn note_if_copy(
         &self,
         dir: &NodeDir,
-        list: &ReplicaList,
+        list: Option<&ReplicaList>,
     ) -> Result<bool, DirError> {
+        let Some(list) = list else {
+            return Ok(false);
+        };
         let is_copy = list.is_copy(dir).await?;
         let place = Place {
             listen: self.listen_address_after(&dir.configuration().listen),
@@ -219,8 +221,8 @@ impl Embedded {
                 etcd: self.etcd.clone(),
                 trust: Trust::AsItSays,
                 holder: self.recovery_key()?.map(Holder::Recovery),
-                key_protector: self.key_protector(),
-                unlock: self.unlock(),
+                key_protector: Protector::File,
+                unlock: self.unlock()?,
             };
             if let Some(list) = self.list()? {
                 let mut answers = greeting::ask_others(&list).await.into_iter();
@@ -229,12 +231,13 @@ impl Embedded {
                 }
             }
             let restoring = tokio::task::spawn_blocking(move || {
+                let dir = options.dir.clone();
                 let folder = || {
-                    refuse_nested(&options.dir)?;
-                    UnfinishedDir::start_over(&options.dir, Maker::Restore)?;
-                    Ok(options.dir.clone())
+                    refuse_nested(&dir)?;
+                    UnfinishedDir::start_over(&dir, Maker::Restore)?;
+                    Ok(dir)
                 };
-                restore_into(&options, None, folder, SystemTime::now()).map(drop)
+                restore_into(options, None, folder, SystemTime::now()).map(drop)
             });
             let restored = restoring.await;
             Ok(restored.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))?)

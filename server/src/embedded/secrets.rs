@@ -19,7 +19,7 @@ use holdfast_kernel::health::DAY_MS;
 use holdfast_proto::{RequestId, SessionId};
 use holdfast_seal::RecoveryKey;
 
-use super::{Embedded, EmbeddedError, waiting::Waiting};
+use super::{Embedded, EmbeddedError, protection, waiting::Waiting};
 use crate::node::{Node, StartError};
 
 /// What remains to be done.
@@ -31,11 +31,13 @@ enum Step {
 }
 
 impl Embedded {
-    /// Makes the secret of [`Embedded::recovery_secret`] open all later backups, in place of a secret that has leaked or is lost.
+    /// Makes the secret of [`Embedded::recovery_secret`] open the folders and all later backups, in place of a secret that has
+    /// leaked or is lost.
     ///
     /// Give all replicas the new secret, and make this call on one of them. `node` is the running replica. The call waits for a
     /// majority, and does nothing if the cluster has this key already.
     ///
+    /// Each replica changes its folder as soon as it has learned of the new key, and needs its cluster secret until then.
     /// Earlier backups still open with the earlier secret, and only with that one.
     ///
     /// # Errors
@@ -88,7 +90,9 @@ impl Embedded {
                     }
                 }
             }
-            Ok(enable(node, key).await?)
+            enable(node, key).await?;
+            protection::update_now(node).await;
+            Ok(())
         })
     }
 }

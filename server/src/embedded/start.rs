@@ -13,9 +13,14 @@ use holdfast_kernel::{
 };
 
 use super::{
-    Embedded, EmbeddedError, JOIN_TIMEOUT, Origin, newcomer, repair, secrets, waiting::Waiting,
+    Embedded, EmbeddedError, JOIN_TIMEOUT, Origin, newcomer, protection, repair, secrets,
+    waiting::Waiting,
 };
-use crate::{features::recovery::recover::knows_no_other_node, node::Node, setup::join::join};
+use crate::{
+    features::recovery::recover::knows_no_other_node,
+    node::{Node, StartError},
+    setup::join::join,
+};
 
 impl Embedded {
     /// Everything before the start of the node: opens the folder, or founds or joins the cluster.
@@ -24,19 +29,21 @@ impl Embedded {
     ) -> BoxFuture<'_, Result<(NodeDir, Option<Listed>), EmbeddedError>> {
         Box::pin(async move {
             let list = self.list()?;
-            self.recovery_key()?;
+            let unlock = self.unlock()?;
             let mut dir = match self.open()? {
                 Some(dir) => dir,
                 None => create(&self.for_new_folder().await, list.as_ref()).await?,
             };
-            // Also if the start fails, or a fenced folder could never be recovered again.
+            let is_copy = self.note_if_copy(&dir, list.as_ref()).await?;
+            dir.unlock_with(unlock);
+            dir.check_unlock().map_err(StartError::from)?;
+            // Also if the start fails later, or a fenced folder could never be recovered again.
             repair::note_start(&dir)?;
             dir.check_not_fenced()?;
-            dir.unlock_with(self.unlock());
             let Some(list) = list else {
                 return Ok((dir, None));
             };
-            if self.note_if_copy(&dir, &list).await? {
+            if is_copy {
                 let alone = knows_no_other_node(dir).await;
                 dir = alone.ok_or_else(|| EmbeddedError::Copy(self.dir.clone()))?;
             }
@@ -50,7 +57,8 @@ impl Embedded {
         })
     }
 
-    /// Everything after it: the first wait for a majority, the secrets, and the report of ignored arguments.
+    /// Everything after it: the first wait for a majority, the secrets, the protection of the folder, and the report of
+    /// ignored arguments.
     pub(crate) fn settle<'a>(&'a self, node: &'a Node) -> BoxFuture<'a, Result<(), EmbeddedError>> {
         Box::pin(async move {
             let context = node.context();
@@ -62,6 +70,7 @@ impl Embedded {
             if let Some(key) = self.recovery_key()? {
                 secrets::enable(node, key).await?;
             }
+            protection::begin(node).await;
             let program = &context.program;
             program
                 .overruled
@@ -93,9 +102,6 @@ impl Embedded {
                 ));
             }
         }
-        if self.passphrase.is_some() && stored.key_protector != self.key_protector() {
-            overruled.push(LATE_PASSPHRASE.to_owned());
-        }
         overruled
     }
 }
@@ -107,7 +113,7 @@ async fn create(replica: &Embedded, list: Option<&ReplicaList>) -> Result<NodeDi
             let options = replica.join_options(token.parse()?, JOIN_TIMEOUT)?;
             let dir = join(&options, SystemTime::now()).await?;
             dir.update_starts(|starts| starts.by_token = true)?;
-            Ok(dir)
+            replica.protect_new(dir)
         }
         (_, None) => Err(EmbeddedError::Missing(replica.dir.clone())),
     }
@@ -156,6 +162,3 @@ async fn sees_other_cluster(list: &ReplicaList, dir: &NodeDir) -> bool {
         })
     })
 }
-
-const LATE_PASSPHRASE: &str = "the passphrase does not protect the keys, because the folder was created without it; to protect \
-    them, replace the replicas one at a time with empty folders, or restore a backup";

@@ -12,6 +12,10 @@ use holdfast_kernel::{
 
 /// Runs until the node stops.
 pub(crate) async fn run(context: Arc<NodeContext>, dir: Arc<NodeDir>) {
+    // Such a folder has no contexts, or loses them right now.
+    if dir.is_meant_to_be_protected() {
+        return;
+    }
     let mut saved = Vec::new();
     let mut rounds = Rounds::new(&context, INTERVAL);
     loop {

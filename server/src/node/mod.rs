@@ -103,8 +103,8 @@ pub enum StartError {
     /// The keys, certificates or settings in the node's folder cannot be used.
     #[error(transparent)]
     Dir(#[from] DirError),
-    /// The node key cannot be opened, for example because the passphrase is missing or wrong.
-    #[error("the node key cannot be opened")]
+    /// The node key cannot be opened, for example because its secrets or its passphrase are missing or wrong.
+    #[error(transparent)]
     NodeKey(#[from] holdfast_kernel::dir::NodeKeyFileError),
     /// The node cannot listen: its address is in use, does not belong to this machine, or could not be looked up.
     #[error("cannot listen on {address}: {source}; {}", holdfast_os::net::listen_advice(.source))]
@@ -170,7 +170,9 @@ impl Node {
     /// * [`StartError::Services`] if the node's threads or its audit log do not start.
     #[doc(hidden)]
     pub async fn start(dir: NodeDir) -> Result<Self, StartError> {
-        Self::start_or(dir, IfRemoved::Report, None).await
+        let node = Self::start_or(dir, IfRemoved::Report, None).await?;
+        node.dir.protect_keys()?;
+        Ok(node)
     }
 
     pub(crate) fn start_or(
@@ -200,13 +202,14 @@ impl Node {
     /// Starts the node in the current runtime.
     async fn start_here(
         handle: NodeHandle,
-        dir: NodeDir,
+        mut dir: NodeDir,
         if_removed: IfRemoved,
         listed: Option<Listed>,
     ) -> Result<Self, StartError> {
         let configuration = dir.configuration().clone();
         dir.check_not_fenced()?;
         let keys = Keys::of(&dir)?;
+        dir.forget_recovery_key();
         let tls = dir.tls(std::time::SystemTime::now())?;
         let authority = dir.holds_authority().then(|| dir.authority()).transpose()?;
         let audit_settings = audit::Settings::load(dir.path())?;
@@ -230,7 +233,6 @@ impl Node {
             (Err(error), Some(caches)) => return Err(end::naming_marks(error, caches).await),
             (survey, _) => survey?,
         };
-        dir.protect_keys()?;
         let (listener, address) = bind(&configuration.listen).await?;
         let etcd = match &configuration.etcd {
             Some(listen) => Some(bind(listen).await?),

@@ -50,7 +50,7 @@ pub enum InitError {
     Operator(#[from] OperatorError),
 }
 
-/// Creates the cluster CA, the first node's folder, and an operator context in it.
+/// Creates the cluster CA and the first node's folder, which has an operator context unless it is protected.
 pub fn init(options: &InitOptions, now: SystemTime) -> Result<NodeDir, InitError> {
     init_with_id(options, |_| new_cluster_id(), now)
 }
@@ -88,14 +88,10 @@ pub(crate) fn init_with_id(
         address,
         now,
     )?;
-    let endpoints = [address.clone()];
-    operator::write_context(
-        &unfinished.context(),
-        &authority,
-        operator::ADMIN,
-        &endpoints,
-        now,
-    )?;
+    if options.key_protector == Protector::File {
+        let (folder, endpoints) = (unfinished.context(), [address.clone()]);
+        operator::write_context(&folder, &authority, operator::ADMIN, &endpoints, now)?;
+    }
     let certificates = IssuedCertificates {
         authority: authority.certificate(),
         authority_key: Some(authority.key()),

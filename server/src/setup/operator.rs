@@ -10,9 +10,8 @@ use std::{
 use holdfast_client::Context;
 use holdfast_kernel::{
     dir::{
-        CONTEXT, DirError, NodeDir,
+        DirError, NodeDir,
         files::{self, Mode},
-        node_key,
     },
     identity::{AuthorityError, CertificateAuthority, NodeKey, authority::to_pem},
 };
@@ -38,23 +37,6 @@ pub enum OperatorError {
         /// The node's folder.
         path: PathBuf,
     },
-}
-
-/// Writes a context for an operator with the CA key in the folder of a voter, which may be running. `out` defaults to the
-/// node's own folder for contexts.
-pub fn renew(
-    dir: &Path,
-    name: &str,
-    out: Option<&Path>,
-    now: SystemTime,
-) -> Result<PathBuf, OperatorError> {
-    let folder = out.map_or_else(|| dir.join(CONTEXT), Path::to_owned);
-    let mut node = NodeDir::open_without_lock(dir)?;
-    if node.has_sealed_keys() {
-        let unlock = node_key::unlock(&node, None);
-        node.unlock_with(unlock.map_err(|error| DirError::NodeKey(Box::new(error)))?);
-    }
-    Issuer::load(&node)?.renew(&folder, name, now)
 }
 
 /// The cluster CA and the address of a voter.

@@ -294,8 +294,9 @@ async fn a_destroyed_secret_is_reported_as_destroyed() {
 
 #[tokio::test]
 async fn a_node_key_with_a_passphrase_opens_only_with_it() {
-    let unlock = |word: &str| {
-        KeyUnlock::Passphrase(holdfast_seal::SecretBytes::new(word.as_bytes().to_vec()))
+    let unlock = |word: &str| KeyUnlock {
+        passphrase: Some(word.as_bytes().to_vec().into()),
+        ..KeyUnlock::default()
     };
     let (_home, mut dir) = Nodes::unborn();
     let path = dir.path().to_owned();
@@ -329,11 +330,11 @@ async fn a_node_key_with_a_passphrase_opens_only_with_it() {
         refused,
         Some(StartError::NodeKey(NodeKeyFileError::Key { .. }))
     ));
-    // Never a silent downgrade: the protection in node.toml must match the file.
+    // Never a silent downgrade: node.toml cannot lower the protection of the file.
     let refused = start(None, Protector::File).await.err();
     assert!(matches!(
         refused,
-        Some(StartError::NodeKey(NodeKeyFileError::Key { .. }))
+        Some(StartError::NodeKey(NodeKeyFileError::Locked { .. }))
     ));
     let node = start(Some(unlock("correct horse")), Protector::Passphrase)
         .await

@@ -92,6 +92,7 @@ pub const IDS: &[&str] = &[
     "argument-ignored",
     "secret-differs",
     "ca-key-missing",
+    "folder-unprotected",
     "operator-key-exposed",
     "recovery-kit-on-node",
     "rule-wildcard",

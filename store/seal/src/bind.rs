@@ -42,6 +42,7 @@ pub(crate) mod purpose {
     pub(crate) const CHECK: &str = "holdfast-seal/1 check";
     pub(crate) const ESCROW: &str = "holdfast-seal/1 escrow";
     pub(crate) const NODE_KEY: &str = "holdfast-seal/1 node key";
+    pub(crate) const NODE_KEY_RECOVERY: &str = "holdfast-seal/1 node key for recovery";
     pub(crate) const FILE_KEY: &str = "holdfast-seal/1 file key";
     pub(crate) const CHUNK: &str = "holdfast-seal/1 chunk";
     pub(crate) const TRANSIT: &str = "holdfast-seal/1 transit";
@@ -58,6 +59,7 @@ pub(crate) mod derived {
     pub(crate) const SHARE: &str = "holdfast-seal 2026-11 recovery share: checksum";
     pub(crate) const RECOVERY: &str = "holdfast-seal 2027-01 recovery secret: seed of the key";
     pub(crate) const CREDENTIAL: &str = "holdfast-seal 2026-11 node key: credential";
+    pub(crate) const CLUSTER_SECRET: &str = "holdfast-seal 2027-01 node key: cluster secret";
 }
 
 #[cfg(test)]

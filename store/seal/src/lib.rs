@@ -6,6 +6,7 @@
 //! ```text
 //! protector ─▶ NodeKey ─▶ EpochKey 7 ─▶ EpochKey 6 ─▶ … ─▶ EpochKey 1
 //!  (file,       (X-Wing)    │ wrap: the data key of one version of one secret
+//!   secrets,                │
 //!   passphrase,             ▼
 //!   systemd)              data key ─▶ payload: that version, padded
 //!

@@ -5,6 +5,8 @@
 //! 2. The caller states which protector the file must have. Otherwise an attacker could replace the file by one with a
 //!    weaker protector.
 
+mod two_secrets;
+
 use rand_core::CryptoRng;
 
 use crate::aead;
@@ -12,6 +14,7 @@ use crate::bind::{Binding, derived, purpose};
 use crate::epoch::{Check, Epoch, EpochError, EpochKey, Lineage, Recipient};
 use crate::hybrid::{KeyPair, PublicKey};
 use crate::protector::{PassphraseCost, Protector};
+use crate::recovery::RecoveryKey;
 use crate::secret::{SecretBytes, SymmetricKey};
 
 const MAGIC: &[u8; 8] = b"HFNODKEY";
@@ -31,6 +34,13 @@ pub struct NodeKey(KeyPair);
 pub enum Protect<'a> {
     /// By its file mode only. The caller must use mode 0600.
     File,
+    /// So that each of two secrets opens it.
+    Secrets {
+        /// A random secret, such as 64 hexadecimal digits.
+        cluster_secret: &'a SecretBytes,
+        /// The public half of the other secret.
+        recovery_key: &'a PublicKey,
+    },
     /// By a passphrase, which must not be empty.
     Passphrase(&'a SecretBytes, PassphraseCost),
     /// By a credential of at least 32 random bytes.
@@ -42,6 +52,10 @@ pub enum Protect<'a> {
 pub enum Unlock<'a> {
     /// Without a secret.
     File,
+    /// With the first of two secrets.
+    ClusterSecret(&'a SecretBytes),
+    /// With the second of two secrets.
+    RecoveryKey(&'a RecoveryKey),
     /// With the passphrase.
     Passphrase(&'a SecretBytes),
     /// With the credential.
@@ -80,7 +94,7 @@ pub enum NodeKeyError {
     /// The file was truncated, extended or changed.
     #[error("the node key is damaged; restore the file from a copy, or join the node anew")]
     Damaged,
-    /// The passphrase or credential is wrong, or the file was changed.
+    /// The secret, passphrase or credential is wrong, or the file was changed.
     #[error(
         "the node key does not open: the {} is wrong, or the file was changed; use the right one, or restore \
          the file from a copy",
@@ -157,6 +171,14 @@ impl NodeKey {
                 file.extend_from_slice(checksum.as_bytes());
                 return Ok(SecretBytes::new(file));
             }
+            Protect::Secrets {
+                cluster_secret,
+                recovery_key,
+            } => {
+                let seed = self.0.seed();
+                two_secrets::protect(&mut file, random, seed, cluster_secret, recovery_key);
+                return Ok(SecretBytes::new(file));
+            }
             Protect::Passphrase(passphrase, cost) => {
                 check_passphrase(passphrase, *cost)?;
                 let mut salt = [0; 16];
@@ -169,14 +191,7 @@ impl NodeKey {
             }
             Protect::SystemdCredential(credential) => credential_key(credential)?,
         };
-        let binding = Binding::of(purpose::NODE_KEY).bytes(&file);
-        aead::seal_to(
-            &mut file,
-            random,
-            &key,
-            binding.as_bytes(),
-            self.0.seed().expose(),
-        );
+        seal_seed(&mut file, random, &key, self.0.seed());
         Ok(SecretBytes::new(file))
     }
 
@@ -192,6 +207,12 @@ impl NodeKey {
         }
     }
 
+    /// The recovery key that opens a file with [`Protector::Secrets`]. Trust it only once the file has opened.
+    pub fn recovery_key_of(file: &[u8]) -> Option<PublicKey> {
+        let has_one = Self::protector_of(file) == Ok(Protector::Secrets);
+        two_secrets::recovery_key(file).filter(|_| has_one)
+    }
+
     /// Opens the contents of a file.
     pub fn open(file: &[u8], with: &Unlock<'_>) -> Result<Self, NodeKeyError> {
         let found = Self::protector_of(file)?;
@@ -201,6 +222,8 @@ impl NodeKey {
         }
         let seed = match with {
             Unlock::File => open_plain(file)?,
+            Unlock::ClusterSecret(secret) => two_secrets::open_with_cluster_secret(file, secret)?,
+            Unlock::RecoveryKey(key) => two_secrets::open_with_recovery_key(file, key)?,
             Unlock::Passphrase(passphrase) => {
                 let (header, sealed) = file
                     .split_at_checked(PASSPHRASE_HEADER_LENGTH)
@@ -235,6 +258,7 @@ impl Protect<'_> {
     fn protector(&self) -> Protector {
         match self {
             Self::File => Protector::File,
+            Self::Secrets { .. } => Protector::Secrets,
             Self::Passphrase(..) => Protector::Passphrase,
             Self::SystemdCredential(_) => Protector::SystemdCredential,
         }
@@ -246,6 +270,7 @@ impl Unlock<'_> {
     pub fn protector(&self) -> Protector {
         match self {
             Self::File => Protector::File,
+            Self::ClusterSecret(_) | Self::RecoveryKey(_) => Protector::Secrets,
             Self::Passphrase(_) => Protector::Passphrase,
             Self::SystemdCredential(_) => Protector::SystemdCredential,
         }
@@ -261,6 +286,17 @@ fn open_plain(file: &[u8]) -> Result<SymmetricKey, NodeKeyError> {
         .get(HEADER_LENGTH..)
         .and_then(SymmetricKey::from_slice)
         .ok_or(NodeKeyError::Damaged)
+}
+
+/// Appends the encrypted seed, and binds it to all that precedes it.
+fn seal_seed(
+    file: &mut Vec<u8>,
+    random: &mut impl CryptoRng,
+    key: &SymmetricKey,
+    seed: &SymmetricKey,
+) {
+    let binding = Binding::of(purpose::NODE_KEY).bytes(file);
+    aead::seal_to(file, random, key, binding.as_bytes(), seed.expose());
 }
 
 fn open_sealed(

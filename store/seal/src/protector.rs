@@ -10,6 +10,8 @@ use crate::secret::{SecretBytes, SymmetricKey};
 pub enum Protector {
     /// Only the mode of its file protects the key.
     File,
+    /// The cluster secret and the recovery secret each open the key. The node gets them at each start.
+    Secrets,
     /// A passphrase protects the key. An operator enters it at each start.
     Passphrase,
     /// A credential protects the key. systemd provides it at each start.
@@ -33,6 +35,7 @@ impl Protector {
     pub fn name(self) -> &'static str {
         match self {
             Self::File => "file",
+            Self::Secrets => "secrets",
             Self::Passphrase => "passphrase",
             Self::SystemdCredential => "systemd",
         }
@@ -42,6 +45,7 @@ impl Protector {
     pub fn opened_by(self) -> &'static str {
         match self {
             Self::File => "key in the file",
+            Self::Secrets => "secret",
             Self::Passphrase => "passphrase",
             Self::SystemdCredential => "systemd credential",
         }
@@ -55,7 +59,21 @@ impl Protector {
     }
 
     /// All protectors, the weakest first.
-    pub const ALL: [Self; 3] = [Self::File, Self::SystemdCredential, Self::Passphrase];
+    pub const ALL: [Self; 4] = [
+        Self::File,
+        Self::Secrets,
+        Self::SystemdCredential,
+        Self::Passphrase,
+    ];
+
+    /// The protector of a key after a start that has the secret of `offered`. A passphrase or a credential stays required.
+    #[must_use]
+    pub fn raised_to(self, offered: Self) -> Self {
+        match (self, offered) {
+            (Self::Passphrase | Self::SystemdCredential, _) | (_, Self::File) => self,
+            (Self::File | Self::Secrets, _) => offered,
+        }
+    }
 
     /// Describes for operators what the protector protects against, and what not.
     pub fn protects(self) -> &'static str {
@@ -64,6 +82,11 @@ impl Protector {
                 "protects the node key from other users of this machine by the file's mode; not from root, \
                  and not from anyone with the disk, an image of it or a copy of the node's folder, who can \
                  read every secret"
+            }
+            Self::Secrets => {
+                "protects the node key from anyone with a copy of the node's folder who has neither the cluster \
+                 secret nor the recovery secret; not from root of this machine, and not from anyone with a disk \
+                 that also has one of these secrets"
             }
             Self::SystemdCredential => {
                 "protects the node key from anyone with a copy of the node's folder, and with the whole disk if \
@@ -82,6 +105,7 @@ impl Protector {
             Self::File => 1,
             Self::Passphrase => 2,
             Self::SystemdCredential => 3,
+            Self::Secrets => 4,
         }
     }
 

@@ -255,8 +255,21 @@ impl Cluster {
 
     /// The operator's context file.
     pub fn context_file(&self) -> PathBuf {
+        let outside = self.folder.join("admin/admin.toml");
         // Where the first node was created, also after its removal.
-        self.folder.join("n1/context/admin.toml")
+        let inside = self.folder.join("n1/context/admin.toml");
+        if outside.exists() { outside } else { inside }
+    }
+
+    /// A protected folder has no context of its own.
+    fn write_missing_context(&self) -> anyhow::Result<()> {
+        let dir = &self.nodes[0].dir;
+        if !dir.join("context").exists() {
+            let mut command = self.kvd(0);
+            command.args(["operator", "renew", "--dir"]).arg(dir);
+            succeed(command.arg("--out").arg(self.folder.join("admin")))?;
+        }
+        Ok(())
     }
 
     /// A context file with only one node.
@@ -448,7 +461,11 @@ impl Cluster {
         if self.options.etcd && role != Role::Witness {
             command.args(["--etcd-listen", &node.etcd[0]]);
         }
-        succeed(&mut command).map(drop)
+        succeed(&mut command)?;
+        if place == 0 {
+            self.write_missing_context()?;
+        }
+        Ok(())
     }
 
     /// Starts a new node and waits until it serves in this role.

@@ -90,7 +90,7 @@ async fn the_survivor_of_two_shops_stays_ready_and_restarts() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_shop_needs_its_password_for_the_admin_routes_and_its_passphrase_to_start() {
+async fn a_shop_needs_its_password_for_the_admin_routes_and_a_secret_to_start() {
     let site = Site::new::<1>();
     let mut shop = site.start(0);
     shop.wait_for_greeting("Welcome").await;
@@ -123,10 +123,13 @@ async fn a_shop_needs_its_password_for_the_admin_routes_and_its_passphrase_to_st
     assert!(!findings.contains("operator's key"), "{findings}");
     shop.process.kill();
     let mut command = site.command(0);
-    let mut other = site.spawn(0, command.env("PASSPHRASE", "another passphrase"));
+    for name in ["CLUSTER_SECRET", "RECOVERY_SECRET"] {
+        command.env(name, format!("what a thief guesses for {name}"));
+    }
+    let mut other = site.spawn(0, &mut command);
     assert!(!other.process.wait(TIMEOUT).unwrap().success());
     let log = fs::read_to_string(other.process.log()).unwrap();
-    assert!(log.contains("passphrase"), "{log}");
+    assert!(log.contains("neither the cluster secret"), "{log}");
 }
 
 const MAIL_PASSWORD: &str = "the password of the mail server";

@@ -1,6 +1,13 @@
 //! `kvd run` with a list of members. The founding itself is tested with embedded replicas.
 
-use std::{fs, path::Path, process::Command, time::Duration};
+mod keys;
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+    time::Duration,
+};
 
 use holdfast_tests::harness::{
     Folder, Process, binaries, http, ports,
@@ -52,6 +59,14 @@ impl Site {
         let mut command = self.command(node);
         command.args(["--advertise", &self.addresses[node]]);
         Process::spawn(&mut command, &self.folder.join(format!("n{node}.log"))).unwrap()
+    }
+
+    /// The administrator's context, made with the folder of a running voter.
+    async fn context(&self, node: usize) -> PathBuf {
+        let renew =
+            format!("operator renew --dir n{node} --cluster-secret-file cluster --out admin");
+        self.run(&renew).await.success();
+        self.folder.join("admin/admin.toml")
     }
 
     /// A program on the machine of a node, for a user without a context.
@@ -111,7 +126,7 @@ async fn nodes_with_the_same_settings_wait_for_each_other_and_form_a_cluster() {
     for node in 0..3 {
         site.until_answers(node, "/readyz", 200).await;
     }
-    let context = site.folder.join("n0/context/admin.toml");
+    let context = site.context(0).await;
     program::kvctl(&context, &["secret", "generate", "shop/key"])
         .await
         .success();
@@ -141,7 +156,8 @@ async fn a_restored_node_waits_for_a_majority_and_reports_the_missing_rest() {
     command.args(["--members", &site.addresses[0]]);
     let mut lost = Process::spawn(&mut command, &site.folder.join("lost.log")).unwrap();
     site.until_answers(0, "/readyz", 200).await;
-    let kvctl = async |line: &str| site.run_on(0, &binaries::kvctl(), line).await;
+    let context = site.context(0).await;
+    let kvctl = async |line: &str| program::kvctl(&context, &Vec::from_iter(line.split(' '))).await;
     let backup = site.folder.join("backup");
     let create = format!("backup create --out {}", backup.display());
     kvctl(&create).await.success();
@@ -356,17 +372,16 @@ async fn a_new_node_says_that_it_waits_for_the_longer_list() {
 }
 
 #[tokio::test]
+#[ignore = "ci: needs root"]
 async fn status_waits_for_a_local_node_that_is_still_starting() {
     let site = Site::new();
     let kvctl = binaries::kvctl();
-    // Only root gets an identity from a node that has not founded the cluster.
-    let local = usize::from(rustix::process::geteuid().is_root());
-    let status = site.run_on(local, &kvctl, "status --wait healthy --timeout 60s");
+    let status = site.run_on(1, &kvctl, "status --wait healthy --timeout 60s");
     let starts = async {
-        let alone = site.start(local);
-        site.until_probe_says(local, 1, "needs every listed replica")
+        let alone = site.start(1);
+        site.until_probe_says(1, 1, "needs every listed replica")
             .await;
-        [alone, site.start(1 - local), site.start(2)]
+        [alone, site.start(0), site.start(2)]
     };
     let (status, _nodes) = tokio::join!(status, starts);
     status.success();

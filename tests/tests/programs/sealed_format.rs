@@ -143,7 +143,7 @@ impl Exported {
             request: json!({
                 "lineage": lineage.as_str(),
                 "member": member,
-                "node_keys": node_keys(&node),
+                "node_keys": node_keys(&node, &recovery),
                 "epochs": epochs,
                 "wrap": hex::encode(member_wrap),
                 "recovery_wrap": hex::encode(recovery_wrap),
@@ -156,7 +156,7 @@ impl Exported {
             }),
             expected: json!({
                 "envelopes": plaintexts.iter().map(hex::encode).collect::<Vec<_>>(),
-                "public_keys": [public, public, public],
+                "public_keys": [public, public, public, public],
                 "recovery_public_key": hex::encode(recovery.public().as_bytes()),
                 "proof": hex::encode(newest.escrow_proof(&challenge).as_bytes()),
                 "streams": [text, text, text, text],
@@ -174,13 +174,17 @@ fn epoch(key: &EpochKey, sealed_previous: Vec<u8>) -> Value {
 }
 
 /// The same node key under each protector.
-fn node_keys(node: &NodeKey) -> Vec<Value> {
+fn node_keys(node: &NodeKey, recovery: &RecoveryKey) -> Vec<Value> {
     let secret = SecretBytes::from(b"correct horse battery staple, and more".to_vec());
     [
         Protect::File,
         // The Python library supports argon2id with one lane only.
         Protect::Passphrase(&secret, PassphraseCost::MIN),
         Protect::SystemdCredential(&secret),
+        Protect::Secrets {
+            cluster_secret: &secret,
+            recovery_key: recovery.public(),
+        },
     ]
     .iter()
     .map(|protect| {

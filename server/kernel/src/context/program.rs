@@ -17,6 +17,10 @@ pub struct Program {
     pub overruled: OnceLock<Vec<String>>,
     /// The public key of the program's recovery secret.
     pub recovery_key: Mutex<Option<Vec<u8>>>,
+    /// Why the folder of an embedded or listed replica lacks protection.
+    pub unprotected: Mutex<Option<String>>,
+    /// Held while the protection of the folder changes.
+    pub protection_update: tokio::sync::Mutex<()>,
 }
 
 impl Program {

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::backup::BackupSettings;
 use self::file::NodeFile;
+pub(super) use self::file::with_setting;
 use crate::identity::authority::host_of;
 
 /// The settings of one node.
@@ -41,8 +42,8 @@ pub struct NodeConfiguration {
     pub witness: bool,
     /// Whether this node initializes the cluster at its first start.
     pub founder: bool,
-    /// How the node key is protected on disk: `file`, `passphrase` or `systemd`. The node does not start
-    /// if its key is protected differently.
+    /// How the node key is protected on disk: `file`, `secrets`, `passphrase` or `systemd`. The node does not start
+    /// if its key has less protection.
     pub key_protector: Protector,
     /// The number of the node's worker threads, at least 1. Default: half the cores. More threads only help if cores are
     /// idle.

@@ -21,7 +21,8 @@ use super::{
     data_mark, files, foreign, inspect,
     lock::DirLock,
     next_ca::NEXT,
-    node_key, read_configuration,
+    node_key::{self, Protection},
+    read_configuration,
     starts::{BackupId, Starts},
 };
 use crate::identity::{CertificateAuthority, JoinToken, NodeKey, authority::to_pem};
@@ -151,7 +152,8 @@ impl UnfinishedDir {
         protector: Protector,
         unlock: &KeyUnlock,
     ) -> Result<(), NodeKeyFileError> {
-        node_key::keep(&self.path.join(KEYRING), key, protector, unlock)
+        let protection = Protection::of_new_key(protector, unlock);
+        node_key::keep(&self.path.join(KEYRING), key, &protection, unlock)
     }
 
     /// Stores the CA that is replacing the one in use.

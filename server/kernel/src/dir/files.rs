@@ -1,7 +1,9 @@
 //! Writes small files atomically, with Unix modes.
 
 use std::{
-    fs, io,
+    fs,
+    io::{self, Write as _},
+    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
 };
 
@@ -23,6 +25,28 @@ pub fn write_atomically(path: &Path, content: &[u8], mode: Mode) -> Result<(), D
         Mode::Public => 0o644,
     };
     holdfast_os::replace_file(path, content, mode).map_err(failed("could not write", path))
+}
+
+/// Like [`write_atomically`], for a key. The blocks of an earlier file are overwritten.
+pub(super) fn replace_key(path: &Path, content: &[u8]) -> Result<(), DirError> {
+    wiping(path, || holdfast_os::replace_file(path, content, 0o600))
+        .map_err(failed("could not write", path))
+}
+
+/// Overwrites a file with zeros after `unlink` has taken its name. A file that is read-only, or that a copy of the folder links
+/// to, stays as it is.
+pub(super) fn wiping(path: &Path, unlink: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+    let old = fs::OpenOptions::new().write(true).open(path);
+    unlink()?;
+    let Ok(mut old) = old else {
+        return Ok(());
+    };
+    let meta = old.metadata()?;
+    if meta.nlink() == 0 {
+        old.write_all(&vec![0; meta.len() as usize])?;
+        old.sync_all()?;
+    }
+    Ok(())
 }
 
 /// Reads a text file.

@@ -9,7 +9,7 @@
 //! lock                locked by the process that uses the folder
 //! tls/                ca.crt, ca.key, node.crt, node.key; keys under the node's protector. During a rotation of the cluster CA
 //!                     also next/, with the certificates of the next CA
-//! context/            the first operator context (where `kvd init` ran)
+//! context/            the first operator context, where a cluster without protected keys was founded or restored
 //! recovery-kit-path   where `kvd init --start` wrote the recovery kit
 //! keyring/            node.key, which opens the keyring of the cluster
 //! backups/            backups made by this node, unless node.toml names another folder
@@ -39,27 +39,32 @@ mod moved;
 mod nested;
 mod next_ca;
 pub mod node_key;
+mod protection;
 pub mod replace_data;
 pub mod starts;
 mod tls_keys;
+mod unlock;
 
 use std::{
     fs, io,
     path::{Path, PathBuf},
-    sync::{Arc, OnceLock},
+    sync::OnceLock,
 };
 
-use holdfast_seal as seal;
+use holdfast_seal::Protector;
+use parking_lot::ReentrantMutex;
 
 use self::{
     configuration::{ConfigurationError, NodeConfiguration},
     lock::DirLock,
+    protection::OpenKey,
 };
 pub use self::{
     create::{IssuedCertificates, Maker, UnfinishedDir},
     error::DirError,
     nested::refuse_nested,
-    node_key::{KeyUnlock, NodeKeyFileError},
+    node_key::NodeKeyFileError,
+    unlock::KeyUnlock,
 };
 
 /// The folder of a complete node, locked for this process.
@@ -67,7 +72,11 @@ pub struct NodeDir {
     path: PathBuf,
     configuration: NodeConfiguration,
     unlock: KeyUnlock,
-    node_key: OnceLock<Arc<seal::NodeKey>>,
+    /// The protection that the secrets in `unlock` can give.
+    offered: Protector,
+    node_key: OnceLock<OpenKey>,
+    /// Held while a key in `tls/` is used, because a running node may encrypt these files.
+    tls_keys: ReentrantMutex<()>,
     _lock: Option<DirLock>,
 }
 
@@ -123,8 +132,10 @@ impl NodeDir {
         Self {
             path: path.to_owned(),
             configuration,
-            unlock: KeyUnlock::Nothing,
+            unlock: KeyUnlock::default(),
+            offered: Protector::File,
             node_key: OnceLock::new(),
+            tls_keys: ReentrantMutex::default(),
             _lock: lock,
         }
     }
@@ -143,25 +154,6 @@ impl NodeDir {
         self.configuration
             .check()
             .map_err(|source| self.configuration_error(source))
-    }
-
-    /// Sets what unlocks the node key, if it is protected.
-    pub fn unlock_with(&mut self, unlock: KeyUnlock) {
-        self.unlock = unlock;
-    }
-
-    /// Hands what unlocks the node key over to the node that replaces this one.
-    pub fn take_unlock(&mut self) -> KeyUnlock {
-        std::mem::take(&mut self.unlock)
-    }
-
-    /// Opens the node key. The first start creates it.
-    pub(crate) fn open_node_key(&self) -> Result<&Arc<seal::NodeKey>, NodeKeyFileError> {
-        if let Some(key) = self.node_key.get() {
-            return Ok(key);
-        }
-        let key = Arc::new(node_key::open_or_make(self, &self.unlock)?);
-        Ok(self.node_key.get_or_init(|| key))
     }
 
     /// Returns the path of the folder.

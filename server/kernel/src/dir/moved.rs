@@ -10,7 +10,9 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     CONFIGURATION, DirError, NodeDir,
-    configuration::{ConfigurationError, NodeConfiguration, is_loopback, is_wildcard},
+    configuration::{
+        ConfigurationError, NodeConfiguration, is_loopback, is_wildcard, with_setting,
+    },
     files,
 };
 use crate::identity::authority::host_of;
@@ -131,21 +133,6 @@ fn with_port_of(address: &str, other: &str) -> String {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let port = other.rsplit_once(':').map_or("0", |(_, port)| port);
     format!("{host}:{port}")
-}
-
-/// Replaces the line of a setting outside of tables.
-fn with_setting(text: &str, setting: &str, value: &str) -> String {
-    let mut is_top = true;
-    let lines = text.lines().map(|line| {
-        is_top &= !line.trim_start().starts_with('[');
-        let name = line.split_once('=').map(|(name, _)| name.trim());
-        if is_top && name == Some(setting) {
-            format!("{setting} = {}\n", toml::Value::from(value))
-        } else {
-            format!("{line}\n")
-        }
-    });
-    lines.collect()
 }
 
 const PEERS: &str = "peers.toml";

@@ -26,6 +26,7 @@ impl NodeDir {
 
     /// Stores this certificate (DER) as that of the next CA, and deletes the files of any other.
     pub(crate) fn keep_next(&self, certificate: &[u8]) -> Result<(), DirError> {
+        let _only_one = self.tls_keys.lock();
         let next = self.next();
         for name in [CA_CERTIFICATE, CA_KEY, NODE_CERTIFICATE] {
             files::remove(&next.join(name))?;
@@ -109,6 +110,7 @@ impl NodeDir {
 
     /// Completes an interrupted [`NodeDir::settle`].
     pub(super) fn settle_if_begun(&self) -> Result<(), DirError> {
+        let _only_one = self.tls_keys.lock();
         let (tls, next) = (self.path.join(TLS), self.next());
         if !next.join(SETTLE).is_file() {
             return Ok(());

@@ -1,7 +1,7 @@
 //! The node key on disk: `keyring/node.key` in the node's folder, mode 0600, under its protector.
 //!
-//! The file names its protector, which must be the one in `node.toml` (`key_protector`). Otherwise the key is not
-//! opened, so that a key cannot lose its protection unnoticed.
+//! The file names its protector, which must not be weaker than the one in `node.toml` (`key_protector`). Otherwise the key is
+//! not opened, so that a key cannot lose its protection unnoticed.
 
 use std::{
     fs, io,
@@ -9,24 +9,20 @@ use std::{
 };
 
 use holdfast_seal::{
-    NodeKey, NodeKeyError, OsRandom, PassphraseCost, Protect, Protector, SecretBytes, Unlock,
+    NodeKey, NodeKeyError, OsRandom, PassphraseCost, Protect, Protector, PublicKey, RecoveryKey,
+    SecretBytes, Unlock,
 };
 
-use crate::dir::{
-    DirError, NodeDir,
-    files::{self, Mode},
-};
+use super::{DirError, KeyUnlock, NodeDir, files};
 
-/// The secret that opens a protected node key.
-#[derive(Debug, Default)]
-pub enum KeyUnlock {
-    /// No secret, for a key that only its file mode protects.
-    #[default]
-    Nothing,
-    /// The passphrase that protects the key.
-    Passphrase(SecretBytes),
-    /// The systemd credential that protects the key.
-    Credential(SecretBytes),
+/// What opens the file of a node key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Protection {
+    pub(super) protector: Protector,
+    /// Only with [`Protector::Secrets`].
+    pub(super) recovery_key: Option<PublicKey>,
+    /// Whether the file has another cluster secret than this process.
+    pub(super) has_other_secret: bool,
 }
 
 /// Why the node key cannot be used.
@@ -53,6 +49,30 @@ pub enum NodeKeyFileError {
         /// The protector of the node key.
         protector: Protector,
     },
+    /// Neither the cluster secret nor the recovery secret opens the node key.
+    #[error(
+        "neither the cluster secret nor the recovery secret opens {path}; nothing was changed. Give one of them the \
+         value with which this folder has last run, and change only one secret at a time",
+        path = path.display()
+    )]
+    NoFittingSecret {
+        /// The file of the node key.
+        path: PathBuf,
+    },
+    /// The folder is a copy from another cluster, and the secrets of that cluster protect its node key.
+    // With the original's cluster secret, the folder would count as the original, and its recovery would stop that cluster.
+    #[error(
+        "{path} is a copy from another cluster, and its keys are encrypted; no other node was contacted. Give it the \
+         recovery secret of the original, and recover it",
+        path = path.display()
+    )]
+    LockedCopy {
+        /// The folder of the node.
+        path: PathBuf,
+    },
+    /// A new node key is to be protected by the cluster secret and the recovery secret, and one of them is missing.
+    #[error("the new node key needs both the cluster secret and the recovery secret; give both")]
+    NeedsBothSecrets,
     /// The node key is missing, although it has encrypted the TLS keys.
     #[error(
         "{path} is missing, and the keys in tls/ are encrypted with it; restore the file, or replace the node",
@@ -75,29 +95,55 @@ pub enum NodeKeyFileError {
     },
 }
 
+impl Protection {
+    /// Of a file that this process writes.
+    pub(super) fn new(protector: Protector, recovery_key: Option<&PublicKey>) -> Self {
+        let recovery_key = recovery_key.filter(|_| protector == Protector::Secrets);
+        Self {
+            protector,
+            recovery_key: recovery_key.cloned(),
+            has_other_secret: false,
+        }
+    }
+
+    /// The cluster's verified recovery key is not known yet, so the given one takes its place until the first start.
+    pub(super) fn of_new_key(protector: Protector, unlock: &KeyUnlock) -> Self {
+        let given = unlock.recovery_key.as_ref();
+        Self::new(protector, given.map(RecoveryKey::public))
+    }
+}
+
 /// Opens the node key of a folder, or creates it if there is none.
-pub(crate) fn open_or_make(dir: &NodeDir, unlock: &KeyUnlock) -> Result<NodeKey, NodeKeyFileError> {
-    if let Some(key) = open(dir, unlock)? {
-        return Ok(key);
+pub(super) fn open_or_make(dir: &NodeDir) -> Result<(NodeKey, Protection), NodeKeyFileError> {
+    if let Some(opened) = open_file(dir)? {
+        return Ok(opened);
     }
     if dir.has_sealed_keys() {
-        let path = dir.keyring().join(NODE_KEY);
-        return Err(NodeKeyFileError::Lost { path });
+        return Err(NodeKeyFileError::Lost { path: path(dir) });
     }
     let key = NodeKey::generate(&mut OsRandom);
-    let protector = dir.configuration().key_protector;
-    keep(&dir.keyring(), &key, protector, unlock)?;
-    Ok(key)
+    let protection = Protection::of_new_key(dir.configuration.key_protector, &dir.unlock);
+    keep(&dir.keyring(), &key, &protection, &dir.unlock)?;
+    Ok((key, protection))
 }
 
 pub fn exists(dir: &NodeDir) -> bool {
-    dir.keyring().join(NODE_KEY).exists()
+    path(dir).exists()
 }
 
 /// Opens the node key of a folder, if there is one.
-pub fn open(dir: &NodeDir, unlock: &KeyUnlock) -> Result<Option<NodeKey>, NodeKeyFileError> {
-    let protector = dir.configuration().key_protector;
-    let path = dir.keyring().join(NODE_KEY);
+pub fn open(dir: &NodeDir) -> Result<Option<NodeKey>, NodeKeyFileError> {
+    Ok(open_file(dir)?.map(|(key, _)| key))
+}
+
+/// The protector that the file names, if it can be read.
+pub(super) fn stored_protector(dir: &NodeDir) -> Option<Protector> {
+    let file = SecretBytes::new(fs::read(path(dir)).ok()?);
+    NodeKey::protector_of(file.expose()).ok()
+}
+
+fn open_file(dir: &NodeDir) -> Result<Option<(NodeKey, Protection)>, NodeKeyFileError> {
+    let path = path(dir);
     let failed = |source| NodeKeyFileError::Key {
         path: path.clone(),
         source,
@@ -108,140 +154,92 @@ pub fn open(dir: &NodeDir, unlock: &KeyUnlock) -> Result<Option<NodeKey>, NodeKe
         Err(source) => return Err(files::failed("could not read", &path)(source).into()),
     };
     let found = NodeKey::protector_of(file.expose()).map_err(failed)?;
-    if found != protector {
-        return Err(failed(NodeKeyError::OtherProtector {
-            found,
-            expected: protector,
-        }));
+    let expected = dir.configuration.key_protector;
+    if expected.raised_to(found) != found {
+        return Err(failed(NodeKeyError::OtherProtector { found, expected }));
     }
-    let key = match (protector, unlock) {
-        (Protector::File, _) => NodeKey::open(file.expose(), &Unlock::File),
-        (Protector::Passphrase, KeyUnlock::Passphrase(passphrase)) => {
-            NodeKey::open(file.expose(), &Unlock::Passphrase(passphrase))
-        }
-        (Protector::SystemdCredential, KeyUnlock::Credential(credential)) => {
-            NodeKey::open(file.expose(), &Unlock::SystemdCredential(credential))
-        }
-        _ => return Err(NodeKeyFileError::Locked { protector }),
-    };
-    key.map(Some).map_err(failed)
+    let mut error = NodeKeyFileError::Locked { protector: found };
+    for way in ways_to_open(found, &dir.unlock) {
+        error = match NodeKey::open(file.expose(), &way) {
+            Ok(key) => {
+                let protection = Protection {
+                    protector: found,
+                    recovery_key: NodeKey::recovery_key_of(file.expose()),
+                    has_other_secret: matches!(way, Unlock::RecoveryKey(_)),
+                };
+                return Ok(Some((key, protection)));
+            }
+            Err(NodeKeyError::NotOpened {
+                protector: Protector::Secrets,
+            }) => NodeKeyFileError::NoFittingSecret { path: path.clone() },
+            Err(other) => return Err(failed(other)),
+        };
+    }
+    if found == Protector::Secrets && dir.starts()?.copy.is_some() {
+        let path = dir.path.clone();
+        return Err(NodeKeyFileError::LockedCopy { path });
+    }
+    Err(error)
 }
 
-/// Stores a new node key in a folder, under its protector.
-pub(crate) fn keep(
+/// In the order in which they are tried.
+fn ways_to_open(protector: Protector, unlock: &KeyUnlock) -> impl Iterator<Item = Unlock<'_>> {
+    let all = [
+        Some(Unlock::File),
+        unlock.passphrase.as_ref().map(Unlock::Passphrase),
+        unlock.credential.as_ref().map(Unlock::SystemdCredential),
+        unlock.cluster_secret.as_ref().map(Unlock::ClusterSecret),
+        unlock.recovery_key.as_ref().map(Unlock::RecoveryKey),
+    ];
+    let given = all.into_iter().flatten();
+    given.filter(move |way| way.protector() == protector)
+}
+
+/// Stores a node key in a folder, in place of an earlier file.
+pub(super) fn keep(
     folder: &Path,
     key: &NodeKey,
-    protector: Protector,
+    protection: &Protection,
     unlock: &KeyUnlock,
 ) -> Result<(), NodeKeyFileError> {
     let path = folder.join(NODE_KEY);
-    let protect = match (protector, unlock) {
-        (Protector::File, _) => Protect::File,
-        (Protector::Passphrase, KeyUnlock::Passphrase(passphrase)) => {
-            Protect::Passphrase(passphrase, PassphraseCost::DEFAULT)
-        }
-        (Protector::SystemdCredential, KeyUnlock::Credential(credential)) => {
-            Protect::SystemdCredential(credential)
-        }
-        _ => return Err(NodeKeyFileError::Locked { protector }),
-    };
-    let file = key.protect(&mut OsRandom, &protect);
+    let file = key.protect(&mut OsRandom, &way_to_protect(protection, unlock)?);
     let file = file.map_err(|source| NodeKeyFileError::Key {
         path: path.clone(),
         source,
     })?;
     files::create_private_folder(folder)?;
-    files::write_atomically(&path, file.expose(), Mode::Private)?;
-    Ok(())
+    Ok(files::replace_key(&path, file.expose())?)
 }
 
-/// Reads the passphrase or credential for the node key of a folder. A passphrase comes from `passphrase_fd`, from
-/// `$HOLDFAST_PASSPHRASE`, or from a prompt (twice for a new key), in this order; a credential from systemd's credentials
-/// folder.
-pub fn unlock(dir: &NodeDir, passphrase_fd: Option<u32>) -> Result<KeyUnlock, NodeKeyFileError> {
-    let is_new = !dir.keyring().join(NODE_KEY).exists();
-    unlock_as(dir.configuration().key_protector, is_new, passphrase_fd)
-}
-
-/// As [`unlock`], for a folder that may not exist yet.
-pub fn unlock_as(
-    protector: Protector,
-    is_new: bool,
-    passphrase_fd: Option<u32>,
-) -> Result<KeyUnlock, NodeKeyFileError> {
-    match protector {
-        Protector::File => Ok(KeyUnlock::Nothing),
-        Protector::Passphrase => match passphrase(passphrase_fd, is_new)? {
-            Some(passphrase) => Ok(KeyUnlock::Passphrase(passphrase)),
-            None => Err(NodeKeyFileError::Locked { protector }),
-        },
-        Protector::SystemdCredential => {
-            let Some(folder) = std::env::var_os("CREDENTIALS_DIRECTORY") else {
-                return Err(NodeKeyFileError::Locked { protector });
-            };
-            let path = PathBuf::from(folder).join(CREDENTIAL);
-            let credential = read(path.display().to_string(), || fs::read(&path))?;
-            Ok(KeyUnlock::Credential(credential))
+fn way_to_protect<'a>(
+    protection: &'a Protection,
+    unlock: &'a KeyUnlock,
+) -> Result<Protect<'a>, NodeKeyFileError> {
+    let protector = protection.protector;
+    let locked = NodeKeyFileError::Locked { protector };
+    Ok(match protector {
+        Protector::File => Protect::File,
+        Protector::Secrets => {
+            let missing = || NodeKeyFileError::NeedsBothSecrets;
+            Protect::Secrets {
+                cluster_secret: unlock.cluster_secret.as_ref().ok_or_else(missing)?,
+                recovery_key: protection.recovery_key.as_ref().ok_or_else(missing)?,
+            }
         }
-        _ => Err(NodeKeyFileError::Locked { protector }),
-    }
-}
-
-fn passphrase(fd: Option<u32>, is_new: bool) -> Result<Option<SecretBytes>, NodeKeyFileError> {
-    if let Some(fd) = fd {
-        let text = read(format!("file descriptor {fd}"), || {
-            fs::read(format!("/dev/fd/{fd}"))
-        })?;
-        return Ok(Some(without_newline(text)));
-    }
-    if let Ok(text) = std::env::var(PASSPHRASE) {
-        return Ok(Some(SecretBytes::new(text.into_bytes())));
-    }
-    if !io::IsTerminal::is_terminal(&io::stdin()) {
-        return Ok(None);
-    }
-    let typed = prompt("Passphrase of the node key: ")?;
-    // A typing error would make the new key unusable.
-    if is_new && prompt("Repeat the passphrase: ")?.expose() != typed.expose() {
-        return Err(NodeKeyFileError::Mistyped);
-    }
-    Ok(Some(typed))
-}
-
-/// Only programs have a terminal to themselves.
-#[cfg(not(feature = "programs"))]
-fn prompt(_: &str) -> Result<SecretBytes, NodeKeyFileError> {
-    Err(NodeKeyFileError::Locked {
-        protector: Protector::Passphrase,
+        Protector::Passphrase => {
+            let passphrase = unlock.passphrase.as_ref().ok_or(locked)?;
+            Protect::Passphrase(passphrase, PassphraseCost::DEFAULT)
+        }
+        Protector::SystemdCredential => {
+            Protect::SystemdCredential(unlock.credential.as_ref().ok_or(locked)?)
+        }
+        _ => return Err(locked),
     })
 }
 
-#[cfg(feature = "programs")]
-fn prompt(text: &str) -> Result<SecretBytes, NodeKeyFileError> {
-    match rpassword::prompt_password(text) {
-        Ok(typed) => Ok(SecretBytes::new(typed.into_bytes())),
-        Err(source) => Err(NodeKeyFileError::Source {
-            what: "the terminal".to_owned(),
-            source,
-        }),
-    }
-}
-
-fn read(
-    what: String,
-    read: impl FnOnce() -> io::Result<Vec<u8>>,
-) -> Result<SecretBytes, NodeKeyFileError> {
-    match read() {
-        Ok(bytes) => Ok(SecretBytes::new(bytes)),
-        Err(source) => Err(NodeKeyFileError::Source { what, source }),
-    }
-}
-
-/// Allows a passphrase that was written with `echo`.
-fn without_newline(text: SecretBytes) -> SecretBytes {
-    let trimmed = text.expose();
-    let trimmed = trimmed.strip_suffix(b"\n").unwrap_or(trimmed);
-    SecretBytes::new(trimmed.strip_suffix(b"\r").unwrap_or(trimmed).to_vec())
+fn path(dir: &NodeDir) -> PathBuf {
+    dir.keyring().join(NODE_KEY)
 }
 
 fn how_to_unlock(protector: Protector) -> &'static str {
@@ -253,10 +251,11 @@ fn how_to_unlock(protector: Protector) -> &'static str {
             "let systemd start the node with LoadCredentialEncrypted=holdfast-node-key:FILE, and other commands with \
              `systemd-run --pty -p LoadCredentialEncrypted=holdfast-node-key kvd …`"
         }
-        _ => "nothing is needed",
+        _ => {
+            "give the cluster secret or the recovery secret, for `kvd` with --cluster-secret-file or \
+             --recovery-secret-file; `kvd run` then also needs --members"
+        }
     }
 }
 
 const NODE_KEY: &str = "node.key";
-pub const PASSPHRASE: &str = "HOLDFAST_PASSPHRASE";
-const CREDENTIAL: &str = "holdfast-node-key";

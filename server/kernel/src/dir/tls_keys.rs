@@ -1,12 +1,7 @@
 //! The private keys in `tls/`. If the node key is protected, it encrypts them: with the key of the cluster CA, or of a
 //! node, a thief could ask the cluster for every secret.
 
-use std::{
-    fs,
-    io::{self, Write as _},
-    os::unix::fs::MetadataExt as _,
-    path::Path,
-};
+use std::{fs, io, path::Path};
 
 use holdfast_seal::{
     Lineage, Protector, Recipient,
@@ -21,8 +16,9 @@ use super::{
 };
 
 impl NodeDir {
-    /// Encrypts the keys that are still plaintext: those of a new folder, or of an earlier release.
+    /// Encrypts the keys that are still plaintext: those of a new folder, or of one that had no protection.
     pub fn protect_keys(&self) -> Result<(), DirError> {
+        let _only_one = self.tls_keys.lock();
         let tls = self.path.join(TLS);
         let paths = [
             tls.join(NODE_KEY),
@@ -31,16 +27,7 @@ impl NodeDir {
         ];
         let is_exposed = |path: &&_| self.protects_keys() && is_sealed(path) == Some(false);
         for path in paths.iter().map(|path| path.as_path()).filter(is_exposed) {
-            let (pem, failed) = (self.read_key(path)?, files::failed("could not wipe", path));
-            let old = fs::OpenOptions::new().write(true).open(path);
-            self.write_key(path, &pem)?;
-            // A file that is read-only, or that a copy of the folder links to, stays as it is.
-            if let Ok(mut old) = old
-                && old.metadata().is_ok_and(|meta| meta.nlink() == 0)
-            {
-                let wiped = old.write_all(&vec![0; pem.len()]);
-                wiped.and_then(|()| old.sync_all()).map_err(failed)?;
-            }
+            self.write_key(path, &self.read_key(path)?)?;
         }
         Ok(())
     }
@@ -58,6 +45,7 @@ impl NodeDir {
 
     /// Returns PEM.
     pub(super) fn read_key(&self, path: &Path) -> Result<Zeroizing<String>, DirError> {
+        let _only_one = self.tls_keys.lock();
         let text = Zeroizing::new(files::read(path)?);
         let Some(sealed) = text.strip_prefix(SEALED) else {
             return Ok(text);
@@ -70,6 +58,7 @@ impl NodeDir {
     }
 
     pub(super) fn write_key(&self, path: &Path, pem: &str) -> Result<(), DirError> {
+        let _only_one = self.tls_keys.lock();
         if !self.protects_keys() {
             return files::write_atomically(path, pem.as_bytes(), Mode::Private);
         }
@@ -84,12 +73,11 @@ impl NodeDir {
         );
         let sealed = sealed.map_err(files::failed("could not encrypt", path))?;
         let text = format!("{SEALED}{}\n", hex::encode(sealed));
-        files::write_atomically(path, text.as_bytes(), Mode::Private)
+        files::replace_key(path, text.as_bytes())
     }
 
-    /// A witness has no node key.
     fn protects_keys(&self) -> bool {
-        self.configuration.key_protector != Protector::File && !self.configuration.witness
+        self.protector() != Protector::File
     }
 
     fn sealing_key(&self) -> Result<&holdfast_seal::NodeKey, DirError> {

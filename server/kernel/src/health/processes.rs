@@ -15,6 +15,7 @@ pub(super) fn findings(status: &v1::StatusResponse) -> Vec<Finding> {
     for (member, row) in rows(status) {
         if let Some(report) = &row.report {
             findings.extend(ignored(&member.name, report));
+            findings.extend(unprotected(&member.name, report));
             findings.extend(other_secret(&member.name, report));
         }
         if reports().any(|report| report.unlisted.contains(&member.id)) {
@@ -34,6 +35,13 @@ fn ignored(name: &str, report: &v1::NodeReport) -> Option<Finding> {
     let solution = on(name, "correct the arguments of its start");
     let finding = Finding::new("argument-ignored", Warning, name, description, solution);
     (!report.ignored_arguments.is_empty()).then_some(finding)
+}
+
+fn unprotected(name: &str, report: &v1::NodeReport) -> Option<Finding> {
+    let description = format!("{name}: {}", report.unprotected);
+    let solution = on(name, "start it with both secrets and a writable folder");
+    let finding = Finding::new("folder-unprotected", Warning, name, description, solution);
+    (!report.unprotected.is_empty()).then_some(finding)
 }
 
 fn other_secret(name: &str, report: &v1::NodeReport) -> Option<Finding> {

@@ -334,6 +334,7 @@ fn own_report(context: &NodeContext) -> v1::NodeReport {
         not_joined: context.not_joined(),
         ignored_arguments: context.read(|state| context.program.ignored_arguments(state)),
         exposes_context: dir.exposes_context(),
+        unprotected: (context.program.unprotected.lock().clone()).unwrap_or_default(),
         reads: context.observed.traffic.reads(),
         writes: context.observed.traffic.writes(),
         ..v1::NodeReport::default()

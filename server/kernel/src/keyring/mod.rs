@@ -23,7 +23,7 @@ use std::sync::{
 use arc_swap::ArcSwapOption;
 use holdfast_core::{EpochInfo, State};
 use holdfast_proto::NodeId;
-use holdfast_seal::{Check, Epoch, EpochRecord, Keyring, Lineage, NodeKey, Protector};
+use holdfast_seal::{Check, Epoch, EpochRecord, Keyring, Lineage, NodeKey};
 use parking_lot::Mutex;
 use tonic::Status;
 
@@ -36,7 +36,6 @@ use crate::{
 pub struct Keys {
     /// None on a witness, which never has one.
     node: Option<Arc<NodeKey>>,
-    protector: Protector,
     opened: ArcSwapOption<Keyring>,
     /// When the newest epoch was last verified, as cluster time in milliseconds; 0 means never.
     verified_at_ms: AtomicU64,
@@ -71,15 +70,9 @@ pub enum OpenError {
 impl Keys {
     /// Opens the node key. A witness has none.
     pub fn of(dir: &NodeDir) -> Result<Self, NodeKeyFileError> {
-        let configuration = dir.configuration();
-        let (node, protector) = if configuration.witness {
-            (None, Protector::File)
-        } else {
-            (Some(dir.open_node_key()?), configuration.key_protector)
-        };
+        let node = (!dir.configuration().witness).then(|| dir.open_node_key());
         Ok(Self {
-            node: node.cloned(),
-            protector,
+            node: node.transpose()?.cloned(),
             opened: ArcSwapOption::empty(),
             verified_at_ms: AtomicU64::new(0),
             problem: Mutex::default(),
@@ -113,11 +106,6 @@ impl Keys {
     /// The node key, or `None` on a witness.
     pub fn node(&self) -> Option<&NodeKey> {
         self.node.as_deref()
-    }
-
-    /// How the node key is protected on disk.
-    pub(crate) fn protector(&self) -> Protector {
-        self.protector
     }
 
     /// The newest epoch that this node has opened, or 0.

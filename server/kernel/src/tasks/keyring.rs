@@ -67,7 +67,7 @@ async fn publish_node_key(context: &NodeContext, state: &State) {
     let Some(public) = context.keys.public() else {
         return;
     };
-    let protector = context.keys.protector().name();
+    let protector = context.dir.protector().name();
     let known = state.node_key(context.id).is_some_and(|known| {
         known.public_key[..] == *public.as_bytes() && *known.protector == *protector
     });

@@ -11,14 +11,17 @@ use std::{
 
 use clap::Args;
 use holdfast_kernel::{
-    dir::{NodeDir, generation::utc, node_key},
+    dir::{NodeDir, generation::utc},
     identity::CertificateAuthority,
 };
 use holdfast_os::guarded_fs;
 use holdfast_proto::NodeName;
 use rustls_pki_types::{CertificateDer, pem::PemObject as _};
 
-use super::{Addresses, NewDir, address, print_next_steps, recover};
+use super::{
+    Addresses, NewDir, address, print_how_to_get_context, print_next_steps, recover,
+    secret_files::{SecretFiles, Secrets},
+};
 use crate::{
     cli::{owner::AsOwner, run::forbid_core_dumps},
     features::{
@@ -33,13 +36,15 @@ struct BackupKey {
     /// Accept only backups of the cluster with this CA: its ca.crt
     #[arg(long, value_name = "FILE")]
     authority: Option<PathBuf>,
-    /// File with the recovery shares, one per line, or with the recovery secret of a program; - for standard input.
-    /// Without it, a prompt asks for them if they are needed
+    /// File with the recovery shares, one per line, or with a recovery secret; - for standard input. Without it and
+    /// without --recovery-secret-file, a prompt asks for them if they are needed
     #[arg(long, value_name = "FILE", conflicts_with = "node_dir")]
     shares_file: Option<PathBuf>,
     /// Folder of a node that was a member when the backup was made, instead of shares
     #[arg(long, value_name = "DIR")]
     node_dir: Option<PathBuf>,
+    #[command(flatten)]
+    secrets: SecretFiles,
 }
 
 #[derive(Debug, Args)]
@@ -90,7 +95,8 @@ impl RestoreArguments {
         let _copy = self.key.copy_if_piped(&mut self.from)?;
         let protector = self.addresses.key_protector;
         let trust = self.key.trust()?;
-        let (holder, authorities) = self.key.holder(&self.from)?;
+        let secrets = self.key.secrets.read()?;
+        let (holder, authorities) = self.key.holder(&self.from, &secrets)?;
         let keep = self.keep_identity.then_some(KeepIdentity {
             authorities,
             lock_delay: self.lock_delay,
@@ -99,9 +105,9 @@ impl RestoreArguments {
             trust,
             holder,
             key_protector: protector,
-            unlock: node_key::unlock_as(protector, true, self.passphrase_fd)?,
+            unlock: secrets.unlock()?.ask(protector, true, self.passphrase_fd)?,
             from: self.from,
-            dir: self.dir.path,
+            dir: self.dir.path.clone(),
             name: self.name,
             listen: self.addresses.listen(self.listen.as_deref()),
             advertise: self.addresses.advertise,
@@ -110,14 +116,10 @@ impl RestoreArguments {
         };
         let is_checked = self.key.authority.is_some();
         let made_at_ms = BackupReader::open(&options.from)?.header().at_ms;
+        let path = &self.dir.path;
         let mut owner = None;
-        let folder = || {
-            Ok(owner
-                .insert(AsOwner::of_new_node(&options.dir)?)
-                .path()
-                .to_owned())
-        };
-        let restored = restore_into(&options, keep, folder, SystemTime::now())?;
+        let folder = || Ok(owner.insert(AsOwner::of_new_node(path)?).path().to_owned());
+        let restored = restore_into(options, keep, folder, SystemTime::now())?;
         let configuration = restored.dir.configuration();
         let how = if self.keep_identity {
             "with its id"
@@ -131,7 +133,7 @@ impl RestoreArguments {
             configuration.cluster_name,
             configuration.cluster_id,
             configuration.name,
-            options.dir.display(),
+            path.display(),
             restored.keys,
             restored.past_rows,
             restored.secrets,
@@ -155,7 +157,8 @@ impl RestoreArguments {
             );
         }
         anstream::println!();
-        print_next_steps(&restored.dir, &options.dir);
+        print_next_steps(&restored.dir, path);
+        print_how_to_get_context(&restored.dir, path);
         Ok(())
     }
 }
@@ -192,7 +195,7 @@ impl VerifyArguments {
         forbid_core_dumps()?;
         let _copy = self.key.copy_if_piped(&mut self.file)?;
         let trust = self.key.trust()?;
-        let (holder, _) = self.key.holder(&self.file)?;
+        let (holder, _) = self.key.holder(&self.file, &self.key.secrets.read()?)?;
         let lock = || match &holder {
             Some(holder) => Lock::Key(holder.unlock()),
             None => Lock::None,
@@ -280,19 +283,21 @@ impl BackupKey {
     fn holder(
         &self,
         backup: &Path,
+        secrets: &Secrets,
     ) -> Result<(Option<Holder>, Vec<CertificateAuthority>), Box<dyn Error>> {
         if let Some(path) = &self.node_dir {
             let owner = AsOwner::of(path)?;
             let mut dir = NodeDir::open_without_data(owner.path())?;
-            let unlock = owner.as_caller(|| node_key::unlock(&dir, None))??;
-            let holder = Holder::of_node(&dir, &unlock)?;
-            dir.unlock_with(unlock);
+            let unlock = secrets.unlock()?;
+            dir.unlock_with(owner.as_caller(|| unlock.ask_for(&dir, None))??);
+            let holder = Holder::of_node(&dir)?;
             let authorities = [dir.authority().ok(), dir.next_authority().unwrap_or(None)];
             return Ok((Some(holder), authorities.into_iter().flatten().collect()));
         }
         let warn = |warning| anstream::eprintln!("warning: {warning}");
         let holder = match &self.shares_file {
             Some(path) => Some(Holder::of_good_shares(path, warn)?),
+            None if let Some(key) = secrets.recovery_key()? => Some(Holder::Recovery(key)),
             None if BackupReader::open(backup)?.is_sealed() && io::stdin().is_terminal() => {
                 Some(Holder::of_typed_shares()?)
             }

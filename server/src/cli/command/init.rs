@@ -13,7 +13,7 @@ use holdfast_proto::NodeName;
 use holdfast_seal::Protector;
 
 use super::{
-    Addresses, NewDir, address, print_next_steps,
+    Addresses, NewDir, address, print_how_to_get_context, print_next_steps,
     start::{Chosen, StartArguments, dir_of_the_unit},
 };
 use crate::{
@@ -61,6 +61,7 @@ impl InitArguments {
         let dir = self.init(&owner, &name, listen, self.addresses.advertise.as_ref())?;
         anstream::println!();
         print_next_steps(&dir, &self.dir.path);
+        print_how_to_get_context(&dir, &self.dir.path);
         Ok(())
     }
 
@@ -89,6 +90,7 @@ impl InitArguments {
             let owner = AsOwner::of_new_node(chosen.dir)?;
             self.init(&owner, &node.name, &node.listen, Some(&node.advertise))?;
         }
+        kit.prepare_context()?;
         let root = Context::from(unit::start(chosen.dir)?.root?);
         anstream::println!("{} serves at {}.\n", node.name, node.advertise);
         Ok(runtime()?

@@ -3,11 +3,12 @@
 use std::{error::Error, path::PathBuf, time::SystemTime};
 
 use clap::Subcommand;
-use holdfast_kernel::dir::{CONTEXT, NodeDir, node_key};
+use holdfast_kernel::dir::{CONTEXT, NodeDir};
+use holdfast_seal::Protector;
 
-use super::absolute;
+use super::{absolute, secret_files::SecretFiles};
 use crate::{
-    cli::{owner::AsOwner, service_dir},
+    cli::{owner::AsOwner, run::forbid_core_dumps, service_dir, start::resolved},
     setup::operator::{ADMIN, Issuer},
 };
 
@@ -24,9 +25,11 @@ pub(super) enum OperatorArguments {
         /// Name of the operator
         #[arg(long, default_value = ADMIN)]
         name: String,
-        /// Folder for the context [default: `context` in the node's folder]
+        /// Folder for the context [default: `context` in the node's folder, unless its keys are protected]
         #[arg(long, value_name = "FOLDER")]
         out: Option<PathBuf>,
+        #[command(flatten)]
+        secrets: SecretFiles,
         /// Read the passphrase of the node key from this file descriptor instead of $HOLDFAST_PASSPHRASE
         /// or a prompt
         #[arg(long, value_name = "N")]
@@ -40,12 +43,20 @@ impl OperatorArguments {
             dir,
             name,
             out,
+            secrets,
             passphrase_fd,
         } = self;
+        forbid_core_dumps()?;
+        let unlock = secrets.read()?.unlock()?;
+        let is_outside = |out: &PathBuf| !resolved(out).starts_with(resolved(&dir));
+        let stays_outside = out.as_ref().is_some_and(is_outside);
         let mut owner = AsOwner::of(&dir)?;
         let mut node = NodeDir::open_without_lock(owner.path())?;
+        if node.protector() != Protector::File && !stays_outside {
+            return Err(NEEDS_PLACE.into());
+        }
         if node.has_sealed_keys() {
-            node.unlock_with(owner.as_caller(|| node_key::unlock(&node, passphrase_fd))??);
+            node.unlock_with(owner.as_caller(|| unlock.ask_for(&node, passphrase_fd))??);
         }
         let issuer = Issuer::load(&node)?;
         let mut folder = owner.path().join(CONTEXT);
@@ -65,3 +76,6 @@ impl OperatorArguments {
         Ok(())
     }
 }
+
+const NEEDS_PLACE: &str = "a context in the node's folder would defeat the protection of its keys; nothing was \
+    written. Name a place outside that folder with --out FOLDER";

@@ -10,10 +10,10 @@ use std::{
 };
 
 use clap::Args;
-use holdfast_kernel::dir::{NodeDir, generation::utc, node_key};
+use holdfast_kernel::dir::{NodeDir, generation::utc};
 use holdfast_os::guarded_fs;
 
-use super::{absolute, start_command};
+use super::{renew_command, secret_files::SecretFiles, start_command};
 use crate::{
     cli::{
         owner::AsOwner,
@@ -37,6 +37,8 @@ pub(super) struct RecoverArguments {
     /// Only write a backup of everything that the node has into this new file
     #[arg(long, value_name = "FILE", conflicts_with_all = ["yes", "lock_delay"])]
     save: Option<PathBuf>,
+    #[command(flatten)]
+    secrets: SecretFiles,
     /// Read the passphrase of the node key from this file descriptor instead of $HOLDFAST_PASSPHRASE
     /// or a prompt
     #[arg(long, value_name = "N")]
@@ -46,11 +48,10 @@ pub(super) struct RecoverArguments {
 impl RecoverArguments {
     pub(super) fn execute(self) -> Result<(), Box<dyn Error>> {
         forbid_core_dumps()?;
+        let unlock = self.secrets.read()?.unlock()?;
         let owner = AsOwner::of(&self.dir)?;
         let mut dir = NodeDir::open_to_recover(owner.path())?;
-        if !dir.configuration().witness {
-            dir.unlock_with(owner.as_caller(|| node_key::unlock(&dir, self.passphrase_fd))??);
-        }
+        dir.unlock_with(owner.as_caller(|| unlock.ask_for(&dir, self.passphrase_fd))??);
         runtime()?.block_on(async {
             match &self.save {
                 Some(path) => save(&owner, dir, path).await,
@@ -60,7 +61,8 @@ impl RecoverArguments {
     }
 
     async fn recover(&self, owner: &AsOwner, dir: NodeDir) -> Result<(), Box<dyn Error>> {
-        let (name, start) = (dir.configuration().name.clone(), start_command(&self.dir));
+        let (name, protector) = (dir.configuration().name.clone(), dir.protector());
+        let start = start_command(&self.dir, protector);
         let needs_context = dir.context().is_none() && dir.holds_authority();
         let mut recovery = Recovery::examine(dir).await?;
         match self.lock_delay {
@@ -92,11 +94,8 @@ impl RecoverArguments {
             self.dir.join(old).display(),
         );
         if needs_context {
-            let dir = absolute(&self.dir);
-            anstream::println!(
-                "  kvd operator renew --dir {} # if your context is lost",
-                dir.display()
-            );
+            let renew = renew_command(&self.dir, protector);
+            anstream::println!("  {renew} # if your context is lost");
         }
         anstream::println!("  kvctl member token # for each new node");
         Ok(())

@@ -33,12 +33,10 @@ pub(crate) fn run(options: &RunOptions, list: &ListOptions) -> Result<(), Box<dy
     let unlock = owner.as_caller(|| unlock(stored.as_ref(), options.passphrase_fd))??;
     owner.make_permanent()?;
     let mut replica = list.replica(owner.path(), stored.as_ref());
-    if let KeyUnlock::Passphrase(passphrase) = &unlock {
-        if passphrase.expose().is_empty() {
-            return Err("the passphrase is empty; set one, or unset HOLDFAST_PASSPHRASE".into());
-        }
+    if let Some(passphrase) = unlock.passphrase {
         replica = replica.passphrase(str::from_utf8(passphrase.expose())?);
     }
+    replica.credential = unlock.credential.map(|it| it.into_exposed().into());
     runtime()?.block_on(async {
         let mut stop = StopSignals::listen()?;
         let stored_http = || stored.as_ref()?.configuration().http.as_deref();
@@ -57,7 +55,7 @@ pub(crate) fn run(options: &RunOptions, list: &ListOptions) -> Result<(), Box<dy
             root_identity::serve_while_starting(owner.path(), &list.advertise, monitoring.vitals());
         let node = tokio::select! {
             biased;
-            node = start(&replica, options, unlock) => node?,
+            node = start(&replica, options) => node?,
             never = starting => match never {},
             signal = waiting => {
                 tracing::info!(signal, "stopping");
@@ -91,26 +89,17 @@ impl ListOptions {
     }
 }
 
-/// A passphrase protects a new folder. If the folder is older and has no protection, the start reports that.
+/// The passphrase or the credential that the folder needs, or else that this process was given for it.
 fn unlock(stored: Option<&NodeDir>, fd: Option<u32>) -> Result<KeyUnlock, NodeKeyFileError> {
-    let has_passphrase = fd.is_some() || std::env::var_os(node_key::PASSPHRASE).is_some();
-    match stored.filter(|dir| dir.configuration().key_protector != Protector::File) {
-        Some(protected) => node_key::unlock(protected, fd),
-        None if has_passphrase => node_key::unlock_as(Protector::Passphrase, true, fd),
-        None => Ok(KeyUnlock::Nothing),
-    }
+    let protector = stored.map_or(Protector::File, NodeDir::protector);
+    let protector = protector.raised_to(KeyUnlock::offered_to_process(fd));
+    let is_new = !stored.is_some_and(node_key::exists);
+    KeyUnlock::default().ask(protector, is_new, fd)
 }
 
-async fn start(
-    replica: &Embedded,
-    options: &RunOptions,
-    unlock: KeyUnlock,
-) -> Result<Node, EmbeddedError> {
+async fn start(replica: &Embedded, options: &RunOptions) -> Result<Node, EmbeddedError> {
     let (mut dir, listed) = replica.prepare().await?;
     configure(&mut dir, options)?;
-    if matches!(unlock, KeyUnlock::Credential(_)) {
-        dir.unlock_with(unlock);
-    }
     Ok(Node::start_or(dir, IfRemoved::Report, listed).await?)
 }
 

@@ -8,11 +8,12 @@ use std::{
     fs, io,
     os::unix::fs::{MetadataExt as _, PermissionsExt as _},
     path::{Component, Path, PathBuf},
+    time::SystemTime,
 };
 
 use holdfast_client::{Client, Context};
 use holdfast_kernel::dir::{
-    CONTEXT,
+    CONTEXT, NodeDir,
     configuration::NodeConfiguration,
     files::{self, Mode, failed},
 };
@@ -24,6 +25,7 @@ use super::resolved;
 use crate::{
     cli::{owner::AsOwner, recovery_shares},
     features::recovery::kit::NOTE,
+    setup::operator::{ADMIN, Issuer},
 };
 
 /// A checked place for the kit of the node in `dir`.
@@ -66,6 +68,17 @@ impl Kit {
     pub(crate) fn exists(&self, cluster: &str) -> bool {
         let text = fs::read_to_string(self.path.join(README));
         text.is_ok_and(|text| text.starts_with(&title(cluster)))
+    }
+
+    /// A protected folder has no context. So before the first start encrypts the key of the CA, this writes one for the kit.
+    pub(crate) fn prepare_context(&self) -> Result<(), Box<dyn Error>> {
+        let owner = AsOwner::of(&self.dir)?;
+        let node = NodeDir::open_without_lock(owner.path())?;
+        if node.protector() != Protector::File && !node.has_sealed_keys() {
+            let folder = owner.path().join(CONTEXT);
+            Issuer::load(&node)?.renew(&folder, ADMIN, SystemTime::now())?;
+        }
+        Ok(())
     }
 
     /// Writes and verifies the kit, unless the cluster accepts secrets already. `root` is the context of `client`.

@@ -1,6 +1,6 @@
 //! `kvd restore`: creates the folder of the first node of a new cluster, with the content of a backup.
 //!
-//! The new cluster has its own id, CA and operator context, so nodes and clients of the old cluster cannot connect and
+//! The new cluster has its own id and CA, so nodes and clients of the old cluster cannot connect and
 //! do not mistake it for the old one. `holdfast_core::restore` says how the state changes. With `--keep-identity` it is a
 //! [recovery](super::recover) instead.
 
@@ -54,9 +54,9 @@ pub(crate) struct RestoreOptions {
     pub trust: Trust,
     /// The key that opens the backup and the secrets in it.
     pub holder: Option<Holder>,
-    /// How the new node key is protected on disk.
+    /// How the new node key is protected on disk, unless `unlock` allows more.
     pub key_protector: Protector,
-    /// The passphrase or credential that protects the new node key.
+    /// The secrets that protect the new node key.
     pub unlock: KeyUnlock,
 }
 
@@ -122,10 +122,10 @@ impl From<holdfast_disk::SnapshotError> for RestoreError {
     }
 }
 
-/// Verifies the backup, then creates the cluster CA, the node's folder and an operator context. Refuses a folder that
-/// already has a node. Calls `folder` for the path of the node's folder when the backup is open.
+/// Verifies the backup, then creates the cluster CA and the node's folder, which has an operator context unless it is
+/// protected. Refuses a folder that already has a node. Calls `folder` for the path of the node's folder when the backup is open.
 pub(crate) fn restore_into(
-    options: &RestoreOptions,
+    options: RestoreOptions,
     keep: Option<KeepIdentity>,
     folder: impl FnOnce() -> Result<PathBuf, DirError>,
     now: SystemTime,
@@ -141,7 +141,7 @@ pub(crate) fn restore_into(
         .duration_since(SystemTime::UNIX_EPOCH)
         .unwrap_or_default()
         .as_millis() as u64;
-    let keep = keep.map(|keep| keep.check(options, &backup, &lock, now));
+    let keep = keep.map(|keep| keep.check(&options, &backup, &lock, now));
     let (authority, kept) = match keep.transpose()? {
         Some((authority, kept)) => (authority, Some(kept)),
         None => (CertificateAuthority::create(&new_cluster_id(), now)?, None),
@@ -156,7 +156,8 @@ pub(crate) fn restore_into(
     let (cluster_id, data) = (authority.cluster_id(), unfinished.data()?);
     let advertise = options.advertise.as_ref().unwrap_or(&options.listen);
     let node_key = NodeKey::generate(&mut OsRandom);
-    let (protector, public_key) = (options.key_protector, unfinished.key().public_key());
+    let protector = options.key_protector.raised_to(options.unlock.protector());
+    let public_key = unfinished.key().public_key();
     let (mut founder, mut generation, mut revision, mut keys, mut secrets) = (None, None, 0, 0, 0);
     let restored = holdfast_raft::restore(&options.from, archive, &data, |state| {
         let damaged = |why: &str| BackupError::damaged(&options.from, why);
@@ -216,13 +217,10 @@ pub(crate) fn restore_into(
     if let Some(generation) = generation {
         generation.begin(&data, &restored, unfinished.key(), &certificate)?;
     }
-    operator::write_context(
-        &unfinished.context(),
-        &authority,
-        operator::ADMIN,
-        std::slice::from_ref(advertise),
-        now,
-    )?;
+    if protector == Protector::File {
+        let (folder, endpoints) = (unfinished.context(), std::slice::from_ref(advertise));
+        operator::write_context(&folder, &authority, operator::ADMIN, endpoints, now)?;
+    }
     let entry = Entry::by(format!("node/{}", options.name), audit::RESTORE).target(format!(
         "a backup of {} from revision {}",
         header.member_name, header.revision
@@ -237,8 +235,11 @@ pub(crate) fn restore_into(
         authority_key: Some(authority.key()),
         certificate: &certificate,
     };
+    let mut dir = unfinished.finish(configuration, &certificates)?;
+    dir.unlock_with(options.unlock);
+    dir.protect_keys()?;
     Ok(Restored {
-        dir: unfinished.finish(configuration, &certificates)?,
+        dir,
         old_cluster: header.cluster_id,
         old_revision: header.revision,
         revision,

@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use holdfast_seal::{
-    NodeKey, NodeKeyError, PassphraseCost, Protect, Protector, SecretBytes, Unlock,
+    NodeKey, NodeKeyError, PassphraseCost, Protect, Protector, RecoveryKey, SecretBytes, Unlock,
 };
 use proptest::prelude::*;
 
@@ -18,6 +18,27 @@ fn every_protector_restores_the_key() {
         let opened = NodeKey::open(file.expose(), &unlock(kind, &secret(kind))).unwrap();
         assert_eq!(opened.public(), key.public());
     }
+}
+
+#[test]
+fn only_the_right_recovery_key_opens_a_file_with_two_secrets() {
+    let (file, right) = (file(Protector::Secrets).expose(), recovery_key());
+    assert_eq!(
+        NodeKey::recovery_key_of(file).as_ref(),
+        Some(right.public())
+    );
+    let opened = NodeKey::open(file, &Unlock::RecoveryKey(&right)).unwrap();
+    assert_eq!(opened.public(), key().public());
+    let wrong = RecoveryKey::of_secret("another secret with at least 32 characters").unwrap();
+    NodeKey::open(file, &Unlock::RecoveryKey(&wrong)).unwrap_err();
+
+    // A node would encrypt its key for a planted recovery key at the next change of its cluster secret.
+    let mut planted = file.to_vec();
+    let public = wrong.public().as_bytes();
+    planted[42..42 + public.len()].copy_from_slice(public);
+    let cluster_secret = secret(Protector::Secrets);
+    NodeKey::open(&planted, &Unlock::ClusterSecret(&cluster_secret)).unwrap_err();
+    NodeKey::open(&planted, &Unlock::RecoveryKey(&right)).unwrap_err();
 }
 
 #[test]
@@ -139,7 +160,7 @@ fn protectors_have_a_name_and_a_description() {
 proptest! {
     #[test]
     fn a_damaged_file_does_not_open(damage in damage()) {
-        for kind in [Protector::File, Protector::SystemdCredential] {
+        for kind in [Protector::File, Protector::Secrets, Protector::SystemdCredential] {
             let damaged = damage.apply(file(kind).expose());
             prop_assert!(NodeKey::open(&damaged, &unlock(kind, &secret(kind))).is_err());
         }
@@ -163,6 +184,10 @@ pub(crate) fn key() -> NodeKey {
     NodeKey::generate(&mut Seeded::new(1))
 }
 
+fn recovery_key() -> RecoveryKey {
+    RecoveryKey::of_secret("a recovery secret with at least 32 characters").unwrap()
+}
+
 pub(crate) fn secret(kind: Protector) -> SecretBytes {
     SecretBytes::from(match kind {
         Protector::Passphrase => b"correct horse battery staple".to_vec(),
@@ -172,15 +197,20 @@ pub(crate) fn secret(kind: Protector) -> SecretBytes {
 
 /// Created once, since argon2id is slow.
 pub(crate) fn file(kind: Protector) -> &'static SecretBytes {
-    static FILES: LazyLock<[SecretBytes; 3]> = LazyLock::new(|| Protector::ALL.map(new_file));
+    static FILES: LazyLock<[SecretBytes; 4]> = LazyLock::new(|| Protector::ALL.map(new_file));
     let place = Protector::ALL.iter().position(|known| *known == kind);
     &FILES[place.unwrap()]
 }
 
 fn new_file(kind: Protector) -> SecretBytes {
     let secret = secret(kind);
+    let recovery_key = recovery_key();
     let protect = match kind {
         Protector::File => Protect::File,
+        Protector::Secrets => Protect::Secrets {
+            cluster_secret: &secret,
+            recovery_key: recovery_key.public(),
+        },
         Protector::Passphrase => Protect::Passphrase(&secret, PassphraseCost::MIN),
         Protector::SystemdCredential => Protect::SystemdCredential(&secret),
         other => unreachable!("{other} is new"),
@@ -191,6 +221,7 @@ fn new_file(kind: Protector) -> SecretBytes {
 pub(crate) fn unlock(kind: Protector, secret: &SecretBytes) -> Unlock<'_> {
     match kind {
         Protector::File => Unlock::File,
+        Protector::Secrets => Unlock::ClusterSecret(secret),
         Protector::Passphrase => Unlock::Passphrase(secret),
         Protector::SystemdCredential => Unlock::SystemdCredential(secret),
         other => unreachable!("{other} is new"),

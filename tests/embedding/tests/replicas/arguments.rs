@@ -21,9 +21,9 @@ async fn ignored_arguments_are_findings_and_a_call_replaces_the_recovery_key() {
     node.shutdown().await;
 
     let replica = site.replica(0).recovery_secret(OTHER_SECRET);
-    let node = start(replica.clone().passphrase("too late").name("other")).await;
+    let node = start(replica.clone().name("other")).await;
     let ignored = findings(&node, "argument-ignored").await;
-    for argument in ["recovery secret", "passphrase", "`name`"] {
+    for argument in ["recovery secret", "`name`"] {
         assert!(ignored.contains(argument), "{ignored}");
     }
     let replace = || in_time(replica.replace_recovery_key(&node));

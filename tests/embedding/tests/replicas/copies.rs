@@ -14,7 +14,8 @@ async fn a_copy_moves_or_gets_a_new_identity_also_if_the_power_fails() {
     node.shutdown().await;
     let copy = |site: &Site| {
         site.copy_folder(0, &original.dir(0));
-        site.replica(0).cluster(OTHER_SECRET, &site.addresses)
+        let replica = site.replica(0).cluster(OTHER_SECRET, &site.addresses);
+        replica.recovery_secret(RECOVERY_SECRET)
     };
     assert_eq!(
         start(copy(&moved)).await.dir().configuration().cluster_id,

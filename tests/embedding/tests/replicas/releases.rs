@@ -19,7 +19,10 @@ use holdfast_server::{
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::site::{RECOVERY_SECRET, Site, TIMEOUT, color, findings, start, until};
+use crate::{
+    folders::opens_alone,
+    site::{RECOVERY_SECRET, Site, TIMEOUT, color, findings, start, until},
+};
 
 #[tokio::test]
 async fn replicas_of_earlier_releases_continue_their_cluster() {
@@ -35,6 +38,7 @@ async fn replicas_of_earlier_releases_continue_their_cluster() {
             assert!(!node.is_new_cluster().await);
             assert_eq!(identity(node).await, recorded);
             assert_has_content(node).await;
+            assert!(!node.dir().path().join("context").exists());
         }
         let client = nodes[2].client().with_timeout(TIMEOUT);
         client.put("color", "blue").await.unwrap();
@@ -46,6 +50,9 @@ async fn replicas_of_earlier_releases_continue_their_cluster() {
         let elsewhere = Site::new(1);
         let restored = elsewhere.replica(0).recovery_secret(RECOVERY_SECRET);
         restored.restore(backup).await.unwrap();
+
+        drop(nodes);
+        assert!((0..3).all(|index| !opens_alone(&site.dir(index))));
     }
 }
 

@@ -43,6 +43,7 @@ impl Cluster {
             command.args(["--etcd-listen", &node.etcd[0]]);
         }
         let said = succeed(&mut command)?;
+        self.write_missing_context()?;
         self.begin(0, Role::Voter).await?;
         Ok(said)
     }

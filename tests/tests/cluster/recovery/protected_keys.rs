@@ -42,12 +42,14 @@ async fn no_key_lies_in_plaintext_also_after_a_new_ca_and_a_recovery() {
     ];
     assert_eq!(plaintext_keys(&cluster, 1), [] as [PathBuf; 0]);
     kvctl(&context, &replace).await.success();
-    assert_eq!(plaintext_keys(&cluster, 0), [context.with_extension("key")]);
+    assert_eq!(plaintext_keys(&cluster, 0), [] as [PathBuf; 0]);
     let client = cluster.client().await.unwrap();
     let exposed = "operator-key-exposed".to_owned();
-    assert!(findings(&client).await.contains(&exposed));
-    fs::remove_file(context.with_extension("key")).unwrap();
     assert!(!findings(&client).await.contains(&exposed));
+    let left_behind = cluster.dir(0).join("context");
+    fs::create_dir(&left_behind).unwrap();
+    fs::copy(context.with_extension("key"), left_behind.join("admin.key")).unwrap();
+    assert!(findings(&client).await.contains(&exposed));
 
     cluster.kill_all();
     let (dir, out) = (cluster.dir(1), cluster.folder().join("thief"));

@@ -17,7 +17,6 @@ use ureq::{
 
 pub(super) const PASSWORD: &str = "the administrators' password: äöü";
 pub(super) const RECOVERY_SECRET: &str = "another secret of at least 32 characters";
-const PASSPHRASE: &str = "the passphrase of the folder";
 pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The folders and addresses of one installation.
@@ -60,7 +59,6 @@ impl Site {
         command.env("ADDRESSES", self.replicas.join(",")).envs([
             ("CLUSTER_SECRET", "a secret of at least 32 characters"),
             ("RECOVERY_SECRET", RECOVERY_SECRET),
-            ("PASSPHRASE", PASSPHRASE),
             ("ADMIN_PASSWORD", PASSWORD),
         ]);
         command
@@ -80,10 +78,9 @@ impl Site {
         founder.wait_for_greeting("Welcome").await;
         let mut renew = tokio::process::Command::new(binaries::kvd());
         renew.args(["operator", "renew", "--dir", "0", "--out", "context"]);
-        renew.current_dir(self.folder.path());
-        run(renew.env("HOLDFAST_PASSPHRASE", PASSPHRASE))
-            .await
-            .success();
+        fs::write(self.folder.join("secret"), RECOVERY_SECRET).unwrap();
+        renew.args(["--recovery-secret-file", "secret"]);
+        run(renew.current_dir(self.folder.path())).await.success();
         self.folder.join("context/admin.toml")
     }
 

@@ -39,7 +39,15 @@ async fn first_embedded_replicas_of_the_manual_survive_outages() {
     site.wait_for("30 s, 4711").await;
 
     // A value that a new cluster would not have, written without the leader.
-    let context = site.store(0).join("context/admin.toml");
+    let secret = site.folder.join("secret");
+    fs::write(&secret, format!("{}\n", site.secrets[1])).unwrap();
+    let mut renew = tokio::process::Command::new(binaries::kvd());
+    renew.current_dir(site.folder.path());
+    renew.args(["operator", "renew", "--dir", "0/store", "--out", "admin"]);
+    run(renew.arg("--recovery-secret-file").arg(&secret))
+        .await
+        .success();
+    let context = site.folder.join("admin/admin.toml");
     Context::set_endpoints(&context, &site.addresses).unwrap();
     let leader = leader_of_three_voters(&context).await;
     let is_leader = |address: &String| address.replace(['.', ':'], "-") == leader;
@@ -74,8 +82,6 @@ async fn first_embedded_replicas_of_the_manual_survive_outages() {
     }
 
     site.lose(&order);
-    let secret = site.folder.join("secret");
-    fs::write(&secret, format!("{}\n", site.secrets[1])).unwrap();
     let mut restore = tokio::process::Command::new(binaries::kvd());
     restore
         .args(["restore", "--listen", &site.addresses[2], "--dir"])

@@ -63,7 +63,7 @@ has_password() { [ "$(docker compose exec shop cat /srv/holdfast/shop/current/pa
 sidecar_reports() {
     ! podman healthcheck run holdfast-shop-agent-1 && [[ $(podman inspect --format '{{json .State.Health}}' holdfast-shop-agent-1) = *"$1"* ]]
 }
-has_members() { [ "$(docker compose exec n1 kvctl member list | grep -c ' voter ')" = "$1" ]; }
+has_members() { [ "$(docker compose exec -u root n1 kvctl member list | grep -c ' voter ')" = "$1" ]; }
 
 # Podman leaves this to the timers of systemd.
 run_health_checks() {

@@ -18,12 +18,17 @@ async fn listed_nodes_of_earlier_releases_continue_their_cluster() {
         shell.succeed("tar -xzf \"$DATA\" --no-same-owner").await;
         shell.succeed("move_nodes").await;
         replace_ca(&["n1", "n2", "n3"].map(|node| shell.folder.join(node)));
+        // As the steps of the upgrade say.
+        shell.succeed("cp -r n1/context admin").await;
+        let context = shell.folder.join("admin/admin.toml");
+        shell.set("HOLDFAST_CONTEXT", context.display());
         for node in 1..=3 {
             let run = format!("kvd run --dir n{node} --advertise $N{node} $(list_options) &");
             shell.run(&run).await;
         }
         shell.succeed("retry kvctl status --wait healthy").await;
 
+        shell.succeed("retry test ! -e n1/context").await;
         let recorded = fs::read_to_string(shell.folder.join("identity")).unwrap();
         assert_eq!(shell.succeed("cluster_identity").await, recorded);
         let values = "command kvctl -o raw get color && command kvctl -o raw secret get password";

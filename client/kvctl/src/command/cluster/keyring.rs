@@ -2,6 +2,7 @@
 
 mod init_recovery;
 mod progress;
+mod recovery_secret;
 mod rotate;
 mod shares;
 mod status;

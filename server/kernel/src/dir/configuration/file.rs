@@ -66,7 +66,7 @@ impl NodeFile {
                 Some(name) => Protector::from_name(&name).ok_or(ConfigurationError::Setting {
                     setting: "key_protector",
                     value: name,
-                    advice: "file, passphrase or systemd",
+                    advice: "file, secrets, passphrase or systemd",
                 })?,
             },
             worker_threads: self.worker_threads,
@@ -118,6 +118,24 @@ impl From<&NodeConfiguration> for NodeFile {
             backup: configuration.backup.clone(),
         }
     }
+}
+
+/// The text of the file with this value for a setting outside of tables. Everything else stays, also the comments.
+pub(in crate::dir) fn with_setting(text: &str, setting: &str, value: &str) -> String {
+    let line = format!("{setting} = {}", toml::Value::from(value));
+    let mut lines = Vec::from_iter(text.lines());
+    let is_table = |line: &&str| line.trim_start().starts_with('[');
+    let top = &lines[..lines.iter().position(is_table).unwrap_or(lines.len())];
+    let sets = |name: &str| {
+        let name_of = |line: &&str| line.split_once('=').is_some_and(|it| it.0.trim() == name);
+        top.iter().position(name_of)
+    };
+    // Every file has an id.
+    match (sets(setting), sets("id")) {
+        (Some(place), _) => lines[place] = &line,
+        (None, id) => lines.insert(id.map_or(0, |id| id + 1), &line),
+    }
+    lines.join("\n") + "\n"
 }
 
 /// Defaults are not written, so that later releases can change them.

@@ -28,17 +28,18 @@ pub(super) fn separate(
     let backup = copy.workspace.path().join("backup");
     let file = File::create(&backup).map_err(files::failed("could not create", &backup))?;
     copy.save(job, &backup, file)?;
+    let old_key = node_key::open(&copy.dir)?;
     let unlock = copy.dir.take_unlock();
     let old = copy.dir.configuration();
     let mut moved = old.clone();
     moved.move_to(&place.advertise, Some(&place.listen));
-    let old_key = node_key::open(&copy.dir, &unlock)?;
     let old_caches = old_key
         .as_ref()
         .map(|key| client_caches::open(&copy.dir, key));
+    let folder = copy.workspace.path().join("node");
     let options = RestoreOptions {
         from: backup,
-        dir: copy.workspace.path().join("node"),
+        dir: folder.clone(),
         name: moved.name,
         listen: moved.listen,
         advertise: Some(moved.advertise),
@@ -46,19 +47,17 @@ pub(super) fn separate(
         etcd: moved.etcd,
         trust: Trust::AsItSays,
         holder: old_key.map(|key| Holder::Member(old.id, key)),
-        key_protector: old.key_protector,
+        key_protector: copy.dir.protector(),
         unlock,
     };
     let now = SystemTime::now();
     // Unlike any other new folder, this one lies inside that of a node, which it then replaces.
-    let restored = restore_into(&options, None, || Ok(options.dir.clone()), now);
-    let mut new = restored.map_err(|error| RecoverError::Copy(Box::new(error)))?;
-    if let Some((old_caches, key)) = old_caches.zip(node_key::open(&new.dir, &options.unlock)?) {
+    let restored = restore_into(options, None, || Ok(folder), now);
+    let new = restored.map_err(|error| RecoverError::Copy(Box::new(error)))?;
+    if let Some((old_caches, key)) = old_caches.zip(node_key::open(&new.dir)?) {
         let transferred = old_caches.transfer_to(&client_caches::open(&new.dir, &key));
         transferred.map_err(files::failed("could not copy", &copy.dir.client_caches()))?;
     }
-    new.dir.unlock_with(options.unlock);
-    new.dir.protect_keys()?;
     new.dir.update_starts(|starts| {
         starts.by_secret.insert(new.dir.configuration().id.0);
         starts.recover = RecoverCalls::DONE;

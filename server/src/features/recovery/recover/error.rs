@@ -67,7 +67,7 @@ pub enum RecoverError {
          --keep-identity` (a program calls `Embedded::restore`)"
     )]
     Damaged(#[from] holdfast_raft::StartError),
-    /// The list of an embedded replica cannot be used, so the folder might be a copy.
+    /// The list or a secret of an embedded replica cannot be used, so the folder might be a copy.
     #[error(transparent)]
     List(Box<dyn std::error::Error + Send + Sync>),
     /// A copy could not become a cluster of its own.

@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use holdfast_kernel::dir::{DirError, KeyUnlock, NodeDir, NodeKeyFileError, node_key};
+use holdfast_kernel::dir::{DirError, NodeDir, NodeKeyFileError, node_key};
 use holdfast_os::guarded_fs;
 use holdfast_seal::{RecoveryError, RecoveryKey, SecretBytes, ShareTextError, share};
 
@@ -109,8 +109,8 @@ impl Holder {
         not(feature = "programs"),
         expect(dead_code, reason = "only kvd calls it")
     )]
-    pub(crate) fn of_node(dir: &NodeDir, unlock: &KeyUnlock) -> Result<Self, HolderError> {
-        let key = node_key::open(dir, unlock)?.ok_or_else(|| HolderError::NoKey {
+    pub(crate) fn of_node(dir: &NodeDir) -> Result<Self, HolderError> {
+        let key = node_key::open(dir)?.ok_or_else(|| HolderError::NoKey {
             path: dir.path().to_owned(),
         })?;
         Ok(Self::Member(dir.configuration().id, key))

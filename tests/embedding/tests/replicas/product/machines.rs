@@ -84,7 +84,7 @@ impl World {
         self.machines[index].arguments.replaces = false;
     }
 
-    async fn stop(&mut self, index: usize) {
+    pub(super) async fn stop(&mut self, index: usize) {
         self.run(index).await;
         println!("  {index} stops");
         self.machines[index].instance.take().unwrap().stop().await;

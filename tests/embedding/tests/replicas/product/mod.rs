@@ -5,7 +5,8 @@
 //!    reported the rejection.
 //! 2. In the end all instances have the same settings and certificate, and an acknowledged save is never lost or mixed. An orderly
 //!    restart never goes back to older settings.
-//! 3. No file in any folder, no log and no form contains a password.
+//! 3. No file in any folder, no log and no form contains a password. No folder opens without a secret, or with one that
+//!    was replaced.
 //! 4. The holders of the job's lock never overlap, no save or undo changes a key of that lock, and the job runs in the end.
 //! 5. A row whose rewrap has succeeded after the rotation stays readable, and so does a row that was added after the retirement.
 //!    Old versions of the key can be retired while all instances run, also after a replacement.
@@ -14,7 +15,7 @@
 //! |---|---|
 //! | `program`, `settings` | the product, in an older and a newer version |
 //! | `instance`, `protocol` | its processes, and how the test talks to them |
-//! | `steps`, `admin`, `edits`, `rows`, `machines`, `world` | what people do, and what happens to the machines |
+//! | `steps`, `admin`, `edits`, `rows`, `machines`, `secrets`, `world` | what people do, and what happens to the machines |
 //! | `oracle`, `model`, `leaks`, `holders` | what must be true |
 
 mod admin;
@@ -28,6 +29,7 @@ mod oracle;
 mod program;
 mod protocol;
 mod rows;
+mod secrets;
 mod settings;
 mod steps;
 mod world;

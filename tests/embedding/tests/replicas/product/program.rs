@@ -27,7 +27,7 @@ use super::{
 use crate::{
     openssl,
     process::{read_inputs, send, start_log},
-    site::{OTHER_SECRET, RECOVERY_SECRET, SECRET, TIMEOUT},
+    site::{OTHER_SECRET, TIMEOUT},
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -64,15 +64,15 @@ async fn run<T: Settings>(
 ) -> Result<(), Box<dyn Error>> {
     let mut replica = Embedded::new(&arguments.dir)
         .listen(&arguments.address)
-        .cluster(SECRET, &arguments.replicas)
-        .recovery_secret(RECOVERY_SECRET);
+        .cluster(&arguments.cluster_secret, &arguments.replicas)
+        .recovery_secret(&arguments.recovery_secret);
     if arguments.has_passphrase {
         replica = replica.passphrase(OTHER_SECRET);
     }
     if arguments.replaces {
         replica.replace().await?;
     }
-    let node = replica.start().await?;
+    let node = replica.clone().start().await?;
     let page = Arc::new(Page::<T>::open(node.client(), node.name().to_string()).await?);
 
     let mut tasks = JoinSet::new();
@@ -82,8 +82,10 @@ async fn run<T: Settings>(
     tasks.spawn(job::run(node.client()));
     send(&Output::Reply(start, page.running()));
     while let Some(Input { id, request }) = inputs.recv().await {
-        if matches!(request, Request::Stop) {
-            break;
+        match request {
+            Request::Stop => break,
+            Request::ReplaceRecoveryKey => replica.replace_recovery_key(&node).await?,
+            _ => {}
         }
         let page = Arc::clone(&page);
         tasks.spawn(async move { send(&Output::Reply(id, page.answer(request).await)) });
@@ -141,6 +143,7 @@ impl<T: Settings> Page<T> {
 
     async fn answer(&self, request: Request) -> Reply {
         match request {
+            Request::ReplaceRecoveryKey => self.running(),
             Request::Form => self
                 .config
                 .form()

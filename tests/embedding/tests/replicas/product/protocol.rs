@@ -18,6 +18,8 @@ pub(super) struct Arguments {
     pub(super) address: String,
     pub(super) replicas: Vec<String>,
     pub(super) https: String,
+    pub(super) cluster_secret: String,
+    pub(super) recovery_secret: String,
     pub(super) has_passphrase: bool,
     pub(super) version: Version,
     pub(super) replaces: bool,
@@ -50,6 +52,8 @@ pub(super) enum Request {
     CatchUp,
     History,
     Key(KeyRequest),
+    /// Replies with [`Reply::Running`].
+    ReplaceRecoveryKey,
     Stop,
 }
 

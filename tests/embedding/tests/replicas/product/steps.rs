@@ -30,10 +30,12 @@ pub(super) enum Step {
     Restart,
     ChangeVersion,
     Replace,
+    ChangeClusterSecret,
+    ChangeRecoverySecret,
 }
 
 /// Each history has all of these, and some of them again.
-const STEPS: [Step; 24] = [
+const STEPS: [Step; 26] = [
     Step::Save,
     Step::Save,
     Step::Save,
@@ -58,6 +60,8 @@ const STEPS: [Step; 24] = [
     Step::ChangeVersion,
     Step::ChangeVersion,
     Step::Replace,
+    Step::ChangeClusterSecret,
+    Step::ChangeRecoverySecret,
 ];
 const FURTHER_STEPS: usize = 12;
 
@@ -140,6 +144,8 @@ impl World {
             Step::Restart => self.restart().await,
             Step::ChangeVersion => self.change_version().await,
             Step::Replace => self.replace().await,
+            Step::ChangeClusterSecret => self.change_cluster_secret().await,
+            Step::ChangeRecoverySecret => self.change_recovery_secret().await,
         }
     }
 }

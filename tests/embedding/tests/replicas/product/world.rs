@@ -17,9 +17,10 @@ use super::{
     steps::Effect,
 };
 use crate::{
+    folders::opens_alone,
     openssl,
     process::print_end_of_log,
-    site::{Site, free_address, until},
+    site::{RECOVERY_SECRET, SECRET, Site, free_address, until},
 };
 
 pub(super) const MACHINES: [usize; 3] = [0, 1, 2];
@@ -59,6 +60,8 @@ impl World {
                 address: site.addresses[index].clone(),
                 replicas: site.addresses.clone(),
                 https: free_address(),
+                cluster_secret: SECRET.to_owned(),
+                recovery_secret: RECOVERY_SECRET.to_owned(),
                 has_passphrase: index == 0,
                 version: Version::Older,
                 replaces: false,
@@ -162,6 +165,7 @@ impl World {
                 "a file has a password or a private key"
             );
         }
+        assert!(!opens_alone(&self.site.dir(index)), "a folder opens alone");
     }
 
     /// Starts the instance if it is down, and does not wait.

@@ -2,7 +2,7 @@
 
 ## restored
 [ "$(docker compose exec --user root n3 kvctl secret get shop/password --reason test)" = hunter2 ]
-printf restored | docker compose exec -T n1 kvctl secret put shop/password -
+printf restored | docker compose exec -T -u root n1 kvctl secret put shop/password -
 eventually has_password restored
 docker compose up --detach --wait
 has_password restored
@@ -18,7 +18,7 @@ docker compose down
 docker volume rm holdfast_shop-agent holdfast_shop-files
 docker compose up --detach --wait
 has_password restored
-printf again | docker compose exec -T n1 kvctl secret put shop/password -
+printf again | docker compose exec -T -u root n1 kvctl secret put shop/password -
 eventually has_password again
 # The nodes lose theirs, and found a new cluster. The service keeps its files until the sidecar gets a new identity.
 docker compose down
@@ -29,5 +29,5 @@ has_password again
 docker compose down
 docker volume rm holdfast_shop-agent
 docker compose up --detach --wait
-printf anew | docker compose exec -T n1 kvctl secret put shop/password -
+printf anew | docker compose exec -T -u root n1 kvctl secret put shop/password -
 eventually has_password anew

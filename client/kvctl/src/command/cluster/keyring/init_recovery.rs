@@ -1,12 +1,12 @@
 //! `keyring init-recovery`: creates a recovery key in shares. The cluster receives the public key only.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use holdfast_client::{Client, NewRecovery, WriteError};
 use holdfast_seal::{OsRandom, RecoveryKey, Share, Split};
 use serde_json::json;
 
-use super::shares;
+use super::{recovery_secret, shares};
 use crate::{arguments::Format, error::CommandError, prompt::Prompt, session::Session};
 
 /// Create the recovery key for secrets, split into shares
@@ -18,17 +18,22 @@ use crate::{arguments::Format, error::CommandError, prompt::Prompt, session::Ses
 #[derive(Debug, clap::Args)]
 pub(crate) struct InitRecovery {
     /// Number of shares: at most 16
-    #[arg(long, value_name = "N")]
-    shares: u8,
+    #[arg(long, value_name = "N", required_unless_present = "secret_file")]
+    shares: Option<u8>,
 
     /// Number of shares needed for recovery: at least 2, or 1 if there is one share
-    #[arg(long, value_name = "M")]
-    threshold: u8,
+    #[arg(long, value_name = "M", required_unless_present = "secret_file")]
+    threshold: Option<u8>,
 
     /// Folder for the shares, one file each, readable only by you. Without it, each share is shown separately
     /// on the terminal, or all are printed if the output is not a terminal
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
+
+    /// Derive the key from the recovery secret in this file instead, and verify it. For nodes that start with
+    /// such a secret
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["shares", "threshold", "out"])]
+    secret_file: Option<PathBuf>,
 
     /// Replace the existing recovery key; its shares cannot recover secrets written later
     #[arg(long)]
@@ -37,7 +42,12 @@ pub(crate) struct InitRecovery {
 
 impl InitRecovery {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
-        let split = Split::new(self.shares, self.threshold)
+        if let Some(file) = &self.secret_file {
+            return self.derive_key(session, file).await;
+        }
+        let given = self.shares.zip(self.threshold);
+        let (shares, threshold) = given.expect("both are required without a secret");
+        let split = Split::new(shares, threshold)
             .map_err(|error| CommandError::usage(error.to_string()))?;
         if session.is_json() && self.out.is_none() {
             return Err(CommandError::usage(
@@ -91,6 +101,20 @@ impl InitRecovery {
              different person. Secrets are accepted after `kvctl keyring verify-recovery`",
             split.threshold(),
             split.shares()
+        ));
+        Ok(())
+    }
+
+    async fn derive_key(&self, session: &Session, file: &Path) -> Result<(), CommandError> {
+        let key = recovery_secret::read(file)?;
+        let client = session.connect().await?;
+        recovery_secret::impose(&client, &key, self.replaced(&client).await?).await?;
+        let set = key.set().to_string();
+        if session.is_json() {
+            return session.output.json(&json!({ "set": set }));
+        }
+        session.output.info(format_args!(
+            "the secret is the verified recovery key, set {set}; give it to all nodes, and make a new backup"
         ));
         Ok(())
     }

@@ -1,0 +1,150 @@
+//! Raises the protection of a folder to what the secrets of its start allow, so that the folder alone opens nothing.
+//!
+//! The steps are the node key, the TLS keys, the administrator's key, and `node.toml`. Each is atomic, writes only after a change,
+//! and leaves a folder that starts. So the next call completes what a crash or a full disk has interrupted.
+
+use std::{fs, io, sync::Arc};
+
+use holdfast_seal::{NodeKey, Protector, PublicKey};
+use parking_lot::Mutex;
+
+use super::{
+    CONFIGURATION, CONTEXT, DirError, KeyUnlock, NodeDir, NodeKeyFileError,
+    configuration::with_setting,
+    files::{self, Mode},
+    node_key::{self, Protection},
+    read_configuration,
+};
+
+/// A node key that this process has opened.
+pub(super) struct OpenKey {
+    key: Arc<NodeKey>,
+    stored: Mutex<Protection>,
+}
+
+impl NodeDir {
+    /// Sets the secrets for the node key.
+    pub fn unlock_with(&mut self, unlock: KeyUnlock) {
+        self.offered = unlock.protector();
+        self.unlock = unlock;
+    }
+
+    /// Hands the secrets over to the node that replaces this one.
+    pub fn take_unlock(&mut self) -> KeyUnlock {
+        std::mem::take(&mut self.unlock)
+    }
+
+    /// Opens the node key, if there is one, so that wrong secrets fail before anything is written.
+    pub fn check_unlock(&self) -> Result<(), NodeKeyFileError> {
+        if node_key::exists(self) {
+            self.open_node_key()?;
+        }
+        Ok(())
+    }
+
+    /// A running node needs only the public half, and the private half would outlast the node's membership.
+    pub fn forget_recovery_key(&mut self) {
+        self.unlock.recovery_key = None;
+    }
+
+    /// Opens the node key. The first start creates it.
+    pub(crate) fn open_node_key(&self) -> Result<&Arc<NodeKey>, NodeKeyFileError> {
+        Ok(&self.open_key()?.key)
+    }
+
+    /// How the keys are protected on disk.
+    pub fn protector(&self) -> Protector {
+        let configured = self.configuration.key_protector;
+        match self.node_key.get() {
+            _ if self.configuration.witness => Protector::File,
+            Some(open) => open.stored.lock().protector,
+            None => {
+                node_key::stored_protector(self).map_or(configured, |it| configured.raised_to(it))
+            }
+        }
+    }
+
+    /// Whether the keys are protected, or will be with the secrets of this start.
+    pub fn is_meant_to_be_protected(&self) -> bool {
+        self.protector().raised_to(self.offered) != Protector::File
+    }
+
+    /// The recovery key that opens the node key, once this process has opened it.
+    pub fn recovery_key(&self) -> Option<PublicKey> {
+        self.node_key.get()?.stored.lock().recovery_key.clone()
+    }
+
+    /// Raises the protection, and never lowers it. With [`Protector::Secrets`], the cluster secret of this start and the
+    /// cluster's `verified` recovery key replace those that have opened the folder so far. Blocks.
+    pub fn protect(&self, verified: Option<&PublicKey>) -> Result<(), DirError> {
+        if self.configuration.witness {
+            return Ok(());
+        }
+        self.protect_node_key(verified)
+            .map_err(|error| DirError::NodeKey(Box::new(error)))?;
+        if self.protector() != Protector::File {
+            self.protect_keys()?;
+            self.delete_context()?;
+            self.store_protector()?;
+        }
+        Ok(())
+    }
+
+    fn open_key(&self) -> Result<&OpenKey, NodeKeyFileError> {
+        if let Some(open) = self.node_key.get() {
+            return Ok(open);
+        }
+        let (key, protection) = node_key::open_or_make(self)?;
+        Ok(self.node_key.get_or_init(|| OpenKey {
+            key: Arc::new(key),
+            stored: Mutex::new(protection),
+        }))
+    }
+
+    fn protect_node_key(&self, verified: Option<&PublicKey>) -> Result<(), NodeKeyFileError> {
+        let open = self.open_key()?;
+        let stored = open.stored.lock().clone();
+        let protector = stored.protector.raised_to(self.offered);
+        let wanted = Protection::new(protector, verified.or(stored.recovery_key.as_ref()));
+        let has_both = self.unlock.cluster_secret.is_some() && wanted.recovery_key.is_some();
+        if wanted == stored || (protector == Protector::Secrets && !has_both) {
+            return Ok(());
+        }
+        node_key::keep(&self.keyring(), &open.key, &wanted, &self.unlock)?;
+        *open.stored.lock() = wanted;
+        Ok(())
+    }
+
+    /// With the key in it, a thief could ask the running cluster for every secret.
+    fn delete_context(&self) -> Result<(), DirError> {
+        let folder = self.path.join(CONTEXT);
+        let delete = || {
+            // A link leads to files outside the node's folder, which stay.
+            if folder.symlink_metadata()?.is_dir() {
+                for entry in fs::read_dir(&folder)? {
+                    let path = entry?.path();
+                    if path.extension().is_some_and(|it| it == "key") {
+                        files::wiping(&path, || fs::remove_file(&path))?;
+                    }
+                }
+            }
+            fs::remove_dir_all(&folder)?;
+            holdfast_os::sync_folder(&self.path)
+        };
+        match delete() {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            deleted => deleted.map_err(files::failed("could not delete", &folder)),
+        }
+    }
+
+    /// From then on, a node key with less protection is refused.
+    fn store_protector(&self) -> Result<(), DirError> {
+        let protector = self.protector();
+        if read_configuration(&self.path)?.key_protector == protector {
+            return Ok(());
+        }
+        let path = self.path.join(CONFIGURATION);
+        let text = with_setting(&files::read(&path)?, "key_protector", protector.name());
+        files::write_atomically(&path, text.as_bytes(), Mode::Private)
+    }
+}
