@@ -53,7 +53,7 @@ impl Markers {
         let mut bytes = vec![0; length];
         let mut random = rand::rng();
         random.fill(bytes.as_mut_slice());
-        for block in bytes.chunks_exact_mut(4096) {
+        for block in bytes.as_chunks_mut::<4096>().0 {
             let offset = random.random_range(0..block.len() - marker.len());
             block[offset..offset + marker.len()].copy_from_slice(&marker);
         }

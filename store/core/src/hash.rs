@@ -120,8 +120,8 @@ impl RollingHash {
 
     pub(crate) fn finish(self) -> StateHash {
         let mut bytes = [0; 32];
-        for (chunk, lane) in bytes.chunks_exact_mut(8).zip(self.0) {
-            chunk.copy_from_slice(&lane.to_le_bytes());
+        for (chunk, lane) in bytes.as_chunks_mut().0.iter_mut().zip(self.0) {
+            *chunk = lane.to_le_bytes();
         }
         StateHash(bytes)
     }
@@ -150,11 +150,8 @@ impl RowBuffer {
     pub(crate) fn finish(self) -> RowHash {
         let hash = blake3::hash(&self.0);
         let mut lanes = [0; 4];
-        for (lane, chunk) in lanes.iter_mut().zip(hash.as_bytes().chunks_exact(8)) {
-            *lane = chunk
-                .iter()
-                .rev()
-                .fold(0, |sum, &byte| (sum << 8) | u64::from(byte));
+        for (lane, chunk) in lanes.iter_mut().zip(hash.as_bytes().as_chunks().0) {
+            *lane = u64::from_le_bytes(*chunk);
         }
         RowHash(lanes)
     }

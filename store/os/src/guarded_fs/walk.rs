@@ -73,7 +73,7 @@ pub(super) fn locate(named_by: Writers, path: &Path, access: Access) -> io::Resu
             let controls = [next.control(), walk.folder.control()];
             walk.redirect(
                 controls.into_iter().flatten(),
-                Some(rest.len()).filter(|_| !is_last),
+                (!is_last).then_some(rest.len()),
             );
             let target = fs::readlinkat(&next.file, c"", Vec::new())?;
             rest.extend(names(OsStr::from_bytes(target.as_bytes()).as_ref()));

@@ -224,7 +224,7 @@ impl Clients {
     {
         let (client, written) = (self.writers.len(), Arc::clone(&self.written));
         self.writers.spawn(async move {
-            for number in 0_u64.. {
+            for number in 0..u64::MAX {
                 let key = format!("load/{client}/{number}");
                 let writing = write(key.clone());
                 if let Some(revision) = writing.await {

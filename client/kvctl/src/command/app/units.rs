@@ -119,7 +119,7 @@ pub(super) fn attach(
     let mut lacks_group = None;
     if let (KeyReader::Group(group), Some(unit)) = (&reader, &definition.unit) {
         let (path, text) = drop_in::of_key(unit, name, group);
-        lacks_group = Some(unit).filter(|_| !path.exists());
+        lacks_group = (!path.exists()).then_some(unit);
         files.push((path, text, drop_in::MODE));
     }
     write_checked(&files, definition, || check_settings(file, Some(&agent)))?;

@@ -157,7 +157,7 @@ async fn keep_pace(
     let mut pace = tokio::time::interval(interval);
     pace.set_missed_tick_behavior(MissedTickBehavior::Skip);
     let mut puts = JoinSet::new();
-    for number in 0.. {
+    for number in 0..u64::MAX {
         pace.tick().await;
         let sent = Instant::now();
         while puts.try_join_next().is_some() {}
