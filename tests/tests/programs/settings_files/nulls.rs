@@ -24,7 +24,7 @@ async fn null_is_none_and_breaks_no_reader() {
     let read = async || {
         let config = client
             .config::<Shop>("f/")
-            .defaults(&json!({"days": 30, "port": 80}));
+            .defaults(json!({"days": 30, "port": 80}));
         let shop = config.open().await.unwrap().load_full();
         (shop.days, shop.port)
     };

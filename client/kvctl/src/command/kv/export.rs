@@ -255,7 +255,7 @@ impl Fields {
         if rank.is_some() && entry.lease.is_some() && !is_secret {
             self.leased.push(name.to_owned());
         }
-        let value = Some(value).filter(|_| !marks_null(key.as_bytes()));
+        let value = (!marks_null(key.as_bytes())).then_some(value);
         match rank {
             None if describes_import(key.as_bytes()) => {}
             None => self.other_overrides.push(name.to_owned()),
