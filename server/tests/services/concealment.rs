@@ -1,7 +1,6 @@
 //! No route shows a plain version that a secret has followed, except a reveal.
 
-use holdfast_client::{Client, RevealOptions, kv::RollbackOptions};
-use holdfast_model::rollout;
+use holdfast_client::{Client, NewRollout, RevealOptions, kv::RollbackOptions};
 use holdfast_proto::{
     KeyRange, Revision, Value,
     etcd::etcdserverpb::{self as etcd, watch_client::WatchClient, watch_request::RequestUnion},
@@ -20,13 +19,19 @@ const PASSWORD: &str = "correct-horse";
 /// A value that every route must still show.
 const HOST: &str = "database-host";
 
-/// Returns the revision at which the password was plain. It has come through a rollout.
+/// Returns the revision at which the password was plain. A rollout has staged it before.
 async fn convert(client: &Client) -> Revision {
-    let staged = rollout::staged_key("app/password");
-    client.put(&staged, PASSWORD).await.unwrap();
+    let rollout = NewRollout {
+        prefix: "app/".to_owned(),
+        values: vec![("app/password".parse().unwrap(), PASSWORD.into())],
+        steps: vec!["1".parse().unwrap(), "100%".parse().unwrap()],
+        wait: PATIENCE,
+        note: String::new(),
+    };
+    client.rollouts().start(rollout).await.unwrap();
+    client.rollouts().revert("app/", "a test").await.unwrap();
     client.put("app/host", HOST).await.unwrap();
     let plain = client.put("app/password", PASSWORD).await.unwrap();
-    client.delete(&staged).await.unwrap();
     let secrets = client.secrets();
     secrets.put("app/password", PASSWORD).await.unwrap();
     client.put("app/host", "other").await.unwrap();

@@ -98,9 +98,7 @@ async fn only_a_permitted_local_read_of_a_plain_key_runs_on_the_callers_thread()
     let yields = (0..1_000).any(|_| poll_once(client.get_with("color", LOCAL)).is_pending());
     assert!(yields, "a loop of reads would starve other tasks");
 
-    let admin = Context::load(site.dir(0).join("context/admin.toml")).unwrap();
-    let admin = Client::connect(&admin).await.unwrap();
-    admin.access().revoke("client/embedded").await.unwrap();
+    client.access().revoke("client/embedded").await.unwrap();
     let read = client.get_with("color", LOCAL).await;
     assert!(matches!(read, Err(ReadError::Denied { .. })), "{read:?}");
 }

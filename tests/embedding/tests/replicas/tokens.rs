@@ -156,6 +156,7 @@ async fn a_replica_that_restarts_alone_serves_its_configuration_and_certificate(
     drop((config, other, node));
 
     let alone = Embedded::new(folder.path().join("n1"))
+        .recovery_secret(crate::site::RECOVERY_SECRET)
         .start()
         .await
         .unwrap();

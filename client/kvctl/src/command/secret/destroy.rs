@@ -1,8 +1,9 @@
 //! `secret destroy`: deletes the encryption keys of secret versions.
 
-use holdfast_client::{Client, DestroyOptions, HistoryOptions, Key, Revision, Version};
+use holdfast_client::{Client, DestroyOptions, Key, Revision};
 use serde_json::json;
 
+use super::plain_versions;
 use crate::{
     convert::{
         arguments::{ArgExt as _, parse_key, parse_revision},
@@ -51,7 +52,7 @@ impl Destroy {
         let client = session.connect().await?;
         let secrets = client.secrets();
         let destroyed = secrets.destroy(self.key.clone(), options).await?;
-        self.warn_of_leftovers(session, &client).await?;
+        self.warn_of_leftovers(session, &client).await;
         if session.is_json() {
             let json = join(KeyView::new(&self.key), json!({ "destroyed": destroyed }));
             return session.output.json(&json);
@@ -64,31 +65,17 @@ impl Destroy {
         Ok(())
     }
 
-    /// Values from before the key was a secret are not encrypted, so they stay readable.
-    async fn warn_of_leftovers(
-        &self,
-        session: &Session,
-        client: &Client,
-    ) -> Result<(), CommandError> {
-        let options = HistoryOptions {
-            values: true,
-            ..HistoryOptions::default()
-        };
+    /// Values from before the key was a secret have no encryption key to destroy.
+    async fn warn_of_leftovers(&self, session: &Session, client: &Client) {
         // Who may destroy a secret may not be allowed to read.
-        let Ok(history) = client.key_history(self.key.clone(), options).await else {
-            return Ok(());
-        };
-        let is_plain = |version: &&Version| !version.deleted && !version.entry.is_secret();
-        let plain = history.versions.iter().filter(is_plain).count();
-        if plain > 0 {
+        if let Ok(plain @ 1..) = plain_versions::number(client, &self.key).await {
             session.output.warn(format_args!(
-                "{} of {} from before it was a secret stay readable in its history until they are compacted; change \
-                 the password if it is still in use",
+                "{} of {} from before it was a secret can still be revealed from its history; change the password if it \
+                 is still in use",
                 count(plain as u64, "plain value"),
                 self.key
             ));
         }
-        Ok(())
     }
 
     fn confirm(&self) -> Result<(), CommandError> {

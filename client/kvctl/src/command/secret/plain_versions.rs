@@ -1,6 +1,6 @@
-//! Removes the plaintext versions of a key that became a secret.
+//! The plaintext versions of a key that became a secret.
 //!
-//! That takes the history of the whole key: for a moment it keeps none, and the secret is written again, which prunes what is too
+//! Removing them takes the history of the whole key: for a moment it keeps none, and the secret is written again, which prunes what is too
 //! old. Retention is set by prefix, so the key's overrides keep all their versions for that moment.
 
 use std::time::Duration;
@@ -19,7 +19,7 @@ pub(super) async fn forget(
     secret: Secret,
     revision: Revision,
 ) -> Result<bool, CommandError> {
-    if !has_plain_version(client, key).await? {
+    if number(client, key).await? == 0 {
         return Ok(false);
     }
     let overrides = [key.as_bytes(), b"@"].concat();
@@ -47,14 +47,15 @@ pub(super) async fn forget(
     Ok(true)
 }
 
-async fn has_plain_version(client: &Client, key: &Key) -> Result<bool, CommandError> {
+/// The number of plaintext versions in the history of a key.
+pub(super) async fn number(client: &Client, key: &Key) -> Result<usize, CommandError> {
     // The cluster serves such a version as a secret without a digest.
-    let is_plain = |version: &Version| {
+    let is_plain = |version: &&Version| {
         !version.deleted && (version.digest.is_empty() || !version.entry.is_secret())
     };
     let options = HistoryOptions::default();
     let history = client.key_history(key.clone(), options).await?;
-    Ok(history.versions.iter().any(is_plain))
+    Ok(history.versions.iter().filter(is_plain).count())
 }
 
 /// Fails if a key that is no override begins with the same name.
