@@ -64,7 +64,14 @@ impl Rule {
 
     /// Whether it allows one key, with its overrides and its folder.
     fn names_key(&self) -> bool {
-        !self.deny && !matches!(self.prefix.last(), None | Some(b'/' | b'*'))
+        let is_prefix = matches!(self.prefix.last(), None | Some(b'/' | b'*'));
+        !self.deny && !is_prefix && !self.is_within_certificate()
+    }
+
+    /// Services follow a part of a certificate as a prefix, so that `certificate` includes `certificate-revocations`.
+    fn is_within_certificate(&self) -> bool {
+        let name_and_part = self.prefix.strip_prefix(b"certificates/");
+        name_and_part.is_some_and(|rest| rest.contains(&b'/'))
     }
 }
 

@@ -96,6 +96,15 @@ proptest! {
 }
 
 #[test]
+fn a_rule_for_a_certificate_includes_its_revocations_and_no_other_certificate() {
+    for text in ["certificates/web", "certificates/web/certificate"] {
+        let state = store_with(5, &[(false, text.to_owned())]).state;
+        assert!(may_read(&state, "certificates/web/certificate-revocations"));
+        assert!(!may_read(&state, "certificates/webmail/certificate"));
+    }
+}
+
+#[test]
 fn a_final_identity_names_one_key_and_a_stored_one_still_matches_nothing() {
     let texts = [(false, "hosts/{identity}".to_owned())];
     let (new, mut stored) = (store_with(5, &texts), store_with(4, &texts));

@@ -64,7 +64,7 @@ impl Contender {
         if store.transport == Transport::Tls {
             let files = folder.join(name);
             store
-                .issue(name, "tooz", "read,write,delete:/tooz/locks", &files)
+                .issue(name, "tooz", "read,write,delete:/tooz/locks*", &files)
                 .await;
             let files = files.display();
             url += &format!("&ca_cert={files}/ca.crt");

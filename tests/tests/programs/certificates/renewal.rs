@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use holdfast_proto::v1::{SecretDestroyRequest, secrets_client::SecretsClient};
+use holdfast_proto::v1::{Intent, SecretDestroyRequest, secrets_client::SecretsClient};
 use holdfast_tests::etcd::Endpoints;
 use holdfast_tests::harness::{
     program::{kvctl, kvctl_json},
@@ -176,13 +176,13 @@ async fn service_ca_signs_while_clients_trust_further_cas() {
     kvctl(&subject.context, &destroy)
         .await
         .fails(1, &["needs this key"]);
-    // A request without an intent, as earlier releases send it.
     let native = Endpoints {
         urls: vec![format!("https://{}", subject.cluster.address(0))],
         certificates: subject.cluster.context().ok(),
     };
     let request = SecretDestroyRequest {
         key: destroy[2].into(),
+        intent: Intent::Deliberate.into(),
         ..SecretDestroyRequest::default()
     };
     let mut secrets = SecretsClient::new(native.channel(0).await.unwrap());
