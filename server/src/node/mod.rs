@@ -251,6 +251,10 @@ impl Node {
             ..ReplicaOptions::new(configuration.id, dir.data(), dial.clone())
         })
         .await?;
+        // A full disk prevents no start.
+        if let Err(error) = dir.upgrade() {
+            tracing::warn!(%error, "an earlier release could still run this folder");
+        }
         let dir = Arc::new(dir);
         let clock = clocks.clock();
         let audit = Audit::start(

@@ -18,6 +18,10 @@ use super::{StartError, clones::GRACE};
 
 /// Asks the peers. One that does not answer now is refused later, if it turns out to be too old.
 pub(super) async fn check(dir: &NodeDir, instance: &Instance) -> Result<(), StartError> {
+    // A refusal would protect nothing, and might cost the cluster its majority.
+    if dir.is_upgraded() {
+        return Ok(());
+    }
     let mut peers = members(dir).await;
     peers.extend(dir.moved_peers()?);
     peers.remove(dir.configuration().name.as_str());

@@ -1,4 +1,4 @@
-//! Nodes of the releases before the previous one take no part in a cluster with these nodes.
+//! Nodes of the releases before the previous one take no part in a cluster with these nodes. After an upgrade, neither does that one.
 
 use std::{collections::BTreeMap, fs, path::PathBuf, time::Duration};
 
@@ -55,6 +55,12 @@ async fn an_older_node_that_returns_gets_no_entries_and_is_reported() {
         let keys = wait::until("its status", TIMEOUT, || keys_of(&cluster, 2));
         assert_eq!(keys.await.unwrap(), 1);
 
+        cluster.stop(1).unwrap();
+        cluster.upgrade();
+        cluster.run(1).unwrap();
+        let writes = || async { upgraded.put("after", 2).await.ok() };
+        wait::until("a majority", TIMEOUT, writes).await.unwrap();
+
         cluster.stop(2).unwrap();
         cluster.upgrade();
         cluster.run(2).unwrap();
@@ -78,6 +84,36 @@ async fn a_node_takes_no_entries_from_an_older_majority() {
     };
     wait::until("a problem", TIMEOUT, is_refused).await.unwrap();
     assert_eq!(keys_of(&cluster, 0).await, Some(1));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: builds earlier releases"]
+async fn the_previous_release_does_not_return_to_an_upgraded_cluster() {
+    let release = Release::previous();
+    let mut cluster = start(&release).await;
+    cluster.upgrade_together().unwrap();
+    wait::until_upgraded(&cluster).await.unwrap();
+    cluster.stop(2).unwrap();
+    cluster.use_program(release.program("kvd"));
+    cluster.run(2).unwrap();
+    assert!(!cluster.process(2).wait(TIMEOUT).unwrap().success());
+    let log = fs::read_to_string(cluster.log(2)).unwrap();
+    assert!(log.contains("run the newer kvd"), "{log}");
+
+    // As after a return to a copy of the folder.
+    let path = cluster.dir(2).join("node.toml");
+    let settings = fs::read_to_string(&path).unwrap();
+    fs::write(&path, settings.replace("format = 2", "format = 1")).unwrap();
+    cluster.kill(2);
+    cluster.run(2).unwrap();
+    let admin = Operator::of(&cluster);
+    let is_reported = || async {
+        let finding = admin.finding("node-down").await?.to_string();
+        finding.contains("n3: it runs 0.2.4").then_some(())
+    };
+    wait::until("a finding", TIMEOUT, is_reported)
+        .await
+        .unwrap();
 }
 
 /// Three nodes of a release, with one key.

@@ -133,20 +133,7 @@ impl NodeConfiguration {
 
     /// Parses the text of a `node.toml`.
     pub fn parse(text: &str) -> Result<Self, ConfigurationError> {
-        let syntax = |error: toml::de::Error| ConfigurationError::Syntax(error.to_string());
-        let table: toml::Table = toml::from_str(text).map_err(syntax)?;
-        match table.get("format").and_then(toml::Value::as_integer) {
-            Some(FORMAT) => {}
-            Some(found) if found > FORMAT => {
-                let found = found.unsigned_abs();
-                return Err(ConfigurationError::Newer { found });
-            }
-            _ => {
-                return Err(ConfigurationError::Syntax(
-                    "the line `format = 1` is missing".to_owned(),
-                ));
-            }
-        }
+        format_of(text)?;
         let file: NodeFile = toml::from_str(text).map_err(syntax)?;
         file.into_configuration()
     }
@@ -295,7 +282,25 @@ impl Default for Timing {
     }
 }
 
-const FORMAT: i64 = 1;
+/// The format of a `node.toml`, if this release can read it.
+pub(super) fn format_of(text: &str) -> Result<i64, ConfigurationError> {
+    let table: toml::Table = toml::from_str(text).map_err(syntax)?;
+    match table.get("format").and_then(toml::Value::as_integer) {
+        Some(found @ 1..=FORMAT) => Ok(found),
+        Some(found) if found > FORMAT => Err(ConfigurationError::Newer {
+            found: found.unsigned_abs(),
+        }),
+        _ => Err(ConfigurationError::Syntax(format!(
+            "the line `format = {FORMAT}` is missing"
+        ))),
+    }
+}
+
+fn syntax(error: toml::de::Error) -> ConfigurationError {
+    ConfigurationError::Syntax(error.to_string())
+}
+
+pub(super) const FORMAT: i64 = 2;
 const DEFAULT_ARCHIVE_AFTER_BYTES: u64 = 64 << 20;
 const MIN_ARCHIVE_AFTER_BYTES: u64 = 64 << 10;
 const PLAINTEXT: &str = "plaintext is only allowed on loopback, like 127.0.0.1:7301, because every \
@@ -354,9 +359,9 @@ mod tests {
     fn a_newer_format_is_refused_by_its_number() {
         let text = example()
             .to_toml()
-            .replace("format = 1", "format = 2\nmood = 3");
+            .replace("format = 2", "format = 3\nmood = 3");
         let error = NodeConfiguration::parse(&text).unwrap_err();
-        assert_eq!(error, ConfigurationError::Newer { found: 2 });
+        assert_eq!(error, ConfigurationError::Newer { found: 3 });
         assert!(error.to_string().contains("newer kvd"));
     }
 

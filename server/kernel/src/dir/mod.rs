@@ -35,6 +35,7 @@ mod error;
 pub mod files;
 pub mod generation;
 mod lock;
+mod migrate;
 mod moved;
 mod nested;
 mod next_ca;

@@ -91,7 +91,7 @@ impl NodeDir {
             ("etcd", new.etcd.as_ref()),
         ] {
             if let Some(value) = value {
-                text = with_setting(&text, setting, value);
+                text = with_setting(&text, setting, value.as_str());
             }
         }
         if NodeConfiguration::parse(&text).as_ref() != Ok(&new) {

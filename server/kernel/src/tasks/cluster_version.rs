@@ -9,7 +9,8 @@ use holdfast_core::{COMMANDS_VERSION, State};
 
 use crate::{cluster_version::raise, context::NodeContext};
 
-/// The leader raises the version as far as the members allow. At the newest version, this task ends.
+/// The leader raises the version as far as the members allow. At the newest version, each node shuts out the previous
+/// release, and this task ends.
 pub(crate) async fn run(context: Arc<NodeContext>) {
     let mut ticks = super::ticks(POLL_INTERVAL);
     let raising = async {
@@ -24,6 +25,7 @@ pub(crate) async fn run(context: Arc<NodeContext>) {
             }
             ticks.tick().await;
         }
+        context.peers.releases().refuse_previous();
     };
     context.closing.run_until_cancelled(raising).await;
 }

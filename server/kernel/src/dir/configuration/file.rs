@@ -121,8 +121,12 @@ impl From<&NodeConfiguration> for NodeFile {
 }
 
 /// The text of the file with this value for a setting outside of tables. Everything else stays, also the comments.
-pub(in crate::dir) fn with_setting(text: &str, setting: &str, value: &str) -> String {
-    let line = format!("{setting} = {}", toml::Value::from(value));
+pub(in crate::dir) fn with_setting(
+    text: &str,
+    setting: &str,
+    value: impl Into<toml::Value>,
+) -> String {
+    let line = format!("{setting} = {}", value.into());
     let mut lines = Vec::from_iter(text.lines());
     let is_table = |line: &&str| line.trim_start().starts_with('[');
     let top = &lines[..lines.iter().position(is_table).unwrap_or(lines.len())];

@@ -5,9 +5,11 @@
 use std::{
     collections::HashMap,
     fmt,
+    sync::atomic::{AtomicBool, Ordering},
     time::{Duration, Instant},
 };
 
+use holdfast_core::COMMANDS_VERSION;
 use holdfast_model::version::NUMBER;
 use holdfast_proto::{peer::v1::node_client::NodeClient, v1};
 use parking_lot::Mutex;
@@ -34,7 +36,13 @@ impl Release {
 
     /// Explains why a node of this release is refused.
     pub fn objection(&self) -> String {
-        format!("runs {self}, but {NUMBER} works only with nodes of {OLDEST_PEER} or later")
+        if self.is_too_old() {
+            format!("runs {self}, but {NUMBER} works only with nodes of {OLDEST_PEER} or later")
+        } else {
+            format!(
+                "runs {self}, but cluster version {COMMANDS_VERSION} needs {FIRST_OF_VERSION} or later"
+            )
+        }
     }
 }
 
@@ -46,9 +54,17 @@ impl fmt::Display for Release {
 
 /// What the peers that had to be asked have answered, by their names.
 #[derive(Default)]
-pub struct PeerReleases(Mutex<HashMap<String, (Release, Instant)>>);
+pub struct PeerReleases {
+    answers: Mutex<HashMap<String, (Release, Instant)>>,
+    refuses_previous: AtomicBool,
+}
 
 impl PeerReleases {
+    /// For a cluster that has the newest version. The previous release would replay its entries by the earlier rules.
+    pub(crate) fn refuse_previous(&self) {
+        self.refuses_previous.store(true, Ordering::Relaxed);
+    }
+
     /// Asks a peer over a new channel, and fails if it is too old or does not say.
     pub(super) async fn check(&self, name: &str, channel: Channel) -> Result<(), String> {
         let release = match self.refused_within(name, ASK_INTERVAL) {
@@ -60,7 +76,7 @@ impl PeerReleases {
                 Err(status) => return Err(status.message().to_owned()),
             },
         };
-        if release.is_too_old() {
+        if self.refuses(&release) {
             return Err(format!("{name} {}", release.objection()));
         }
         Ok(())
@@ -68,14 +84,14 @@ impl PeerReleases {
 
     /// For a peer that need not be asked any more.
     pub(super) fn forget(&self, name: &str) {
-        self.0.lock().remove(name);
+        self.answers.lock().remove(name);
     }
 
     /// Whether a peer was asked, and is new enough.
     pub(crate) fn is_accepted(&self, name: &str) -> bool {
-        let answers = self.0.lock();
+        let answers = self.answers.lock();
         let answer = answers.get(name);
-        answer.is_some_and(|(release, _)| !release.is_too_old())
+        answer.is_some_and(|(release, _)| !self.refuses(release))
     }
 
     /// The release of a peer that was refused a moment ago.
@@ -83,17 +99,22 @@ impl PeerReleases {
         self.refused_within(name, 3 * ASK_INTERVAL)
     }
 
+    fn refuses(&self, release: &Release) -> bool {
+        let lacks_version = numbers(&release.0) < numbers(FIRST_OF_VERSION);
+        release.is_too_old() || (lacks_version && self.refuses_previous.load(Ordering::Relaxed))
+    }
+
     fn refused_within(&self, name: &str, time: Duration) -> Option<Release> {
-        let answers = self.0.lock();
+        let answers = self.answers.lock();
         let (release, at) = answers.get(name)?;
-        (release.is_too_old() && at.elapsed() < time).then(|| release.clone())
+        (self.refuses(release) && at.elapsed() < time).then(|| release.clone())
     }
 
     fn note(&self, name: &str, release: Release) -> Release {
         let answer = (release.clone(), Instant::now());
-        let earlier = self.0.lock().insert(name.to_owned(), answer);
+        let earlier = self.answers.lock().insert(name.to_owned(), answer);
         let is_news = earlier.is_none_or(|(earlier, _)| earlier != release);
-        if is_news && release.is_too_old() {
+        if is_news && self.refuses(&release) {
             tracing::warn!("refused {name}: it {}; upgrade it", release.objection());
         }
         release
@@ -111,6 +132,8 @@ fn numbers(version: &str) -> Vec<u32> {
 
 /// The previous release.
 const OLDEST_PEER: &str = "0.2.4";
+/// The first release that knows [`COMMANDS_VERSION`].
+const FIRST_OF_VERSION: &str = "0.3.0";
 /// HTTP/2 under another name in the TLS handshake, which only nodes of this release or a later one know.
 pub(super) const PROTOCOL: &[u8] = b"holdfast-peer/1";
 /// Consensus tries a refused peer again several times a second.

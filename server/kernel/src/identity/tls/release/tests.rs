@@ -37,10 +37,11 @@ fn releases_are_compared_by_their_numbers() {
 async fn a_channel_reaches_only_a_peer_that_is_new_enough() {
     let authority = cluster("c1");
     let [one, two] = ["n1", "n2"].map(|name| node(&authority, name, SystemTime::now()));
-    for (protocol, version, is_reached, is_asked) in [
-        (HTTP2, "0.2.3", false, true),
-        (HTTP2, "0.2.4", true, true),
-        (PROTOCOL, NUMBER, true, false),
+    for (protocol, version, is_raised, is_reached) in [
+        (HTTP2, "0.2.3", false, false),
+        (HTTP2, "0.2.4", false, true),
+        (HTTP2, "0.2.4", true, false),
+        (PROTOCOL, NUMBER, true, true),
     ] {
         let peer = PeerNode {
             id: NodeId(2),
@@ -48,10 +49,13 @@ async fn a_channel_reaches_only_a_peer_that_is_new_enough() {
             address: answer_with(version, protocol, &two).await,
         };
         let dialer = PeerDialer::new(one.clone());
+        if is_raised {
+            dialer.releases().refuse_previous();
+        }
         let answer = Release::ask(dialer.channel(&peer, Purpose::Append).unwrap()).await;
         assert_eq!(answer.is_ok(), is_reached, "{version}: {answer:?}");
         let releases = dialer.releases();
-        assert_eq!(releases.is_accepted("n2"), is_reached && is_asked);
+        assert_eq!(releases.is_accepted("n2"), is_reached && protocol == HTTP2);
         assert_eq!(releases.refused("n2").is_some(), !is_reached);
     }
 }
