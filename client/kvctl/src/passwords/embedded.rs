@@ -11,6 +11,7 @@ pub(super) fn has_secret(text: &str) -> bool {
             .split_whitespace()
             .any(|word| has_login(word) || is_token(word))
         || has_named_secret(text)
+        || has_password_argument(text)
         || has_mysql_password(text)
 }
 
@@ -72,6 +73,21 @@ fn has_named_secret(text: &str) -> bool {
             && !is_url
             && name.len() <= MAX_NAME_BYTES
             && name::implies_secret(name, Shape::of(value))
+    })
+}
+
+/// `--requirepass PASSWORD`, or `Bearer TOKEN`.
+fn has_password_argument(text: &str) -> bool {
+    let words = || text.split_whitespace();
+    words().zip(words().skip(1)).any(|(word, next)| {
+        let shape = Shape::of(next);
+        match word.strip_prefix("--") {
+            Some(option) => {
+                let is_argument = !option.contains('=') && !next.starts_with('-');
+                is_argument && name::implies_secret(option, shape)
+            }
+            None => word == "Bearer" && shape == Shape::Random,
+        }
     })
 }
 

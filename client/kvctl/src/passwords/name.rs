@@ -227,6 +227,7 @@ const PROPERTIES: &[&str] = &[
     "age",
     "algo",
     "algorithm",
+    "attr",
     "attribute",
     "audience",
     "backend",

@@ -147,6 +147,8 @@ fn passwords_in_addresses_and_connection_strings_are_recognised() {
         "host=db password=s3",
         "-----BEGIN PRIVATE KEY-----",
         "mysqladmin ping -uroot -ps3",
+        "--appendonly yes --requirepass s3",
+        "Authorization: Bearer 9f86d081884c7d659a2f",
         "user: a\npassword: s3\n",
         r#"{"password": "s3"}"#,
         "AccountName=a;AccountKey=czM=",

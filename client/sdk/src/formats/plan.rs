@@ -17,6 +17,7 @@ pub struct ImportPlan {
     origin: Option<Change>,
     unchanged: usize,
     overlaps: Vec<Overlap>,
+    nulled_secrets: Vec<Key>,
     kept: usize,
     leased: Leased,
 }
@@ -149,6 +150,11 @@ impl ImportPlan {
     /// The places where a key of the file lies below or above another key with a value.
     pub fn overlaps(&self) -> &[Overlap] {
         &self.overlaps
+    }
+
+    /// The secrets that stay, although the file has `null` for them or for their group.
+    pub fn nulled_secrets(&self) -> &[Key] {
+        &self.nulled_secrets
     }
 
     /// The transactions to execute in order. Each has at most

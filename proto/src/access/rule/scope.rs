@@ -63,7 +63,7 @@ impl Rule {
     }
 
     /// Whether it allows one key, with its overrides and its folder.
-    fn names_key(&self) -> bool {
+    pub fn names_key(&self) -> bool {
         let is_prefix = matches!(self.prefix.last(), None | Some(b'/' | b'*'));
         !self.deny && !is_prefix && !self.is_within_certificate()
     }

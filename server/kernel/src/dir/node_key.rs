@@ -51,8 +51,9 @@ pub enum NodeKeyFileError {
     },
     /// Neither the cluster secret nor the recovery secret opens the node key.
     #[error(
-        "neither the cluster secret nor the recovery secret opens {path}; nothing was changed. Give one of them the \
-         value with which this folder has last run, and change only one secret at a time",
+        "neither the cluster secret nor the recovery secret opens {path}; nothing was changed. Pass the recovery \
+         secret with which this folder has last run. Unless the folder is a copy, its last cluster secret works too. If the \
+         cluster has recovery shares instead, give it a recovery secret before you change its cluster secret",
         path = path.display()
     )]
     NoFittingSecret {

@@ -10,7 +10,7 @@ use holdfast_seal::{
 use zeroize::Zeroizing;
 
 use super::{
-    CA_KEY, CONTEXT, DirError, NODE_KEY, NodeDir, TLS,
+    CA_KEY, DirError, KEYRING, NODE_KEY, NodeDir, TLS,
     files::{self, Mode},
     next_ca::NEXT,
 };
@@ -32,11 +32,14 @@ impl NodeDir {
         Ok(())
     }
 
-    /// Whether the keys are protected, but an operator's key lies beside them.
+    /// Whether the keys are protected, but an operator's key lies beside them, as in a copy of `context/`.
     pub fn exposes_context(&self) -> bool {
         let is_key = |entry: fs::DirEntry| entry.path().extension().is_some_and(|it| it == "key");
-        self.protects_keys()
-            && fs::read_dir(self.path.join(CONTEXT)).is_ok_and(|all| all.flatten().any(is_key))
+        let has_key = |folder: fs::DirEntry| {
+            let is_own = [TLS, KEYRING].iter().any(|own| folder.file_name() == *own);
+            !is_own && fs::read_dir(folder.path()).is_ok_and(|all| all.flatten().any(is_key))
+        };
+        self.protects_keys() && fs::read_dir(&self.path).is_ok_and(|all| all.flatten().any(has_key))
     }
 
     pub fn has_sealed_keys(&self) -> bool {

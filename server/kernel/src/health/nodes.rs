@@ -181,7 +181,7 @@ fn keys(status: &v1::StatusResponse) -> Vec<Finding> {
             Warning,
             name,
             format!("{name}: its keys are protected, but an operator's key lies in its folder, and gives a thief of the disk every secret"),
-            on(name, "scp -r /var/lib/holdfast/context WORKSTATION: && shred -u /var/lib/holdfast/context/*.key"),
+            format!("on {name}, copy each context from the node's folder to another machine, and delete its file NAME.key with `shred -u`"),
         )
     }));
     let mut all = rows(status).peekable();

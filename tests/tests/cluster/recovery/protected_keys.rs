@@ -46,7 +46,7 @@ async fn no_key_lies_in_plaintext_also_after_a_new_ca_and_a_recovery() {
     let client = cluster.client().await.unwrap();
     let exposed = "operator-key-exposed".to_owned();
     assert!(!findings(&client).await.contains(&exposed));
-    let left_behind = cluster.dir(0).join("context");
+    let left_behind = cluster.dir(0).join("context.bak");
     fs::create_dir(&left_behind).unwrap();
     fs::copy(context.with_extension("key"), left_behind.join("admin.key")).unwrap();
     assert!(findings(&client).await.contains(&exposed));

@@ -5,6 +5,7 @@ use std::fs;
 use holdfast_tests::{
     harness::{Cluster, binaries, program::run},
     operator::Operator,
+    recovery,
 };
 use serde::Deserialize;
 use serde_json::json;
@@ -37,6 +38,8 @@ async fn null_is_none_and_breaks_no_reader() {
     assert!(!imported.stderr.contains("warning"), "{imported:?}");
     imported.success();
     assert_eq!(read().await, (None, 80));
+    let explained = operator.run("explain f/days").await;
+    assert!(explained.stderr.contains("is null"), "{explained:?}");
 
     assert_eq!(operator.ok("export f --format yaml").await, empty);
     let exported = operator.ok("export f --format json").await;
@@ -71,4 +74,25 @@ async fn null_is_none_and_breaks_no_reader() {
         .success();
     assert_eq!(read().await, (Some(7), 81));
     assert_eq!(operator.json("list f/").await["count"], 3);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_secret_outlasts_null_and_is_named() {
+    let cluster = Cluster::of(1).await.unwrap();
+    let operator = Operator::of(&cluster);
+    let shares = cluster.folder().join("shares");
+    recovery::set_up(&operator.context, &shares).await.unwrap();
+    operator.ok("secret generate f/db/password").await;
+    for file in ["db:\n  password:\n", "db:\n"] {
+        let imported = import(&cluster, "a.yaml", file, &[]).await;
+        let warning = "secrets stay as they are: f/db/password";
+        assert!(imported.stderr.contains(warning), "{imported:?}");
+        imported.success();
+        assert!(
+            operator
+                .ok("secret list f/")
+                .await
+                .contains("f/db/password")
+        );
+    }
 }

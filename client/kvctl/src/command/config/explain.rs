@@ -95,7 +95,22 @@ impl Explain {
                 canaries.join(", ")
             ));
         }
+        if layers.entries.is_empty() && self.is_imported_null(&client).await {
+            session.output.info(format_args!(
+                "{} is null in an imported file; services read None, or else the default in their code",
+                self.key
+            ));
+            return Ok(());
+        }
         self.show(session, &layers, &overridden)
+    }
+
+    async fn is_imported_null(&self, client: &Client) -> bool {
+        let mark = holdfast_model::layer::null_mark(&self.key.to_string());
+        client
+            .get(mark.as_str())
+            .await
+            .is_ok_and(|found| found.is_some())
     }
 
     /// The instance that the options select among those of a rollout.

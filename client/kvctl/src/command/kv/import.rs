@@ -245,6 +245,13 @@ pub(crate) async fn warn(
         ));
     }
     warn_about_overlaps(output, plan.overlaps());
+    if !plan.nulled_secrets().is_empty() {
+        let keys: Vec<_> = plan.nulled_secrets().iter().map(Key::to_string).collect();
+        output.warn(format_args!(
+            "these are null in the file, but secrets stay as they are: {}; `kvctl delete` removes a secret",
+            keys.join(", ")
+        ));
+    }
     if !plan.leased().is_empty() {
         let keys: Vec<_> = plan.leased().iter().map(Key::to_string).collect();
         output.warn(format_args!(

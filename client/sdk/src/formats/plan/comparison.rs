@@ -23,6 +23,7 @@ pub(in crate::formats) struct Comparison {
     deletes_rest: bool,
     /// The fields that are `null` in the document. That replaces their values, and all values below them.
     nulls: BTreeSet<String>,
+    nulled_secrets: Vec<Key>,
     /// All keys after the import, and whether the document has them.
     keys: BTreeMap<Key, bool>,
     /// Keys below these fill them, and are not in their way.
@@ -65,6 +66,7 @@ impl Comparison {
                 .filter_map(nulled_field)
                 .map(str::to_owned)
                 .collect(),
+            nulled_secrets: Vec::new(),
             wanted,
             deleted_keys,
             deleted_trees,
@@ -98,6 +100,9 @@ impl Comparison {
             return Err(PlanError::Secret { key });
         }
         if after.is_none() && !self.deletes(&current) {
+            if current.is_secret() && self.is_nulled(&key) {
+                self.nulled_secrets.push(key.clone());
+            }
             if is_empty_table(&current.value) {
                 self.empty_tables.insert(key.clone());
             }
@@ -152,11 +157,15 @@ impl Comparison {
 
     /// Secrets and overrides stay, because no file contains them.
     fn is_replaced_by_null(&self, current: &Current) -> bool {
-        let Some(key) = current.key.as_str() else {
-            return false;
-        };
-        let is_override = key.contains('@') && !marks_empty(key.as_bytes());
-        !current.is_secret() && !is_override && with_groups(key).any(|it| self.nulls.contains(it))
+        let key = current.key.as_bytes();
+        let is_override = key.contains(&b'@') && !marks_empty(key);
+        !current.is_secret() && !is_override && self.is_nulled(&current.key)
+    }
+
+    /// Whether the document has `null` for a key, or for a group above it.
+    fn is_nulled(&self, key: &Key) -> bool {
+        let mut fields = key.as_str().into_iter().flat_map(with_groups);
+        fields.any(|field| self.nulls.contains(field))
     }
 
     /// Whether the document sets a field, a part of it, or a group above it.
@@ -208,6 +217,7 @@ impl Comparison {
             origin: None,
             unchanged: self.unchanged,
             overlaps,
+            nulled_secrets: self.nulled_secrets,
             leased: self.leased,
             kept: self
                 .keys
