@@ -57,6 +57,12 @@ impl Prompt {
         Ok(matches!(answer.to_lowercase().as_str(), "y" | "yes"))
     }
 
+    /// Asks a yes-no question whose safe answer is yes. Only `n` and `no` count as no.
+    pub(crate) fn recommend(self, question: &str) -> Result<bool, CommandError> {
+        let answer = self.ask(&format!("{question} [Y/n] "))?;
+        Ok(!matches!(answer.to_lowercase().as_str(), "n" | "no"))
+    }
+
     /// Shows text on the alternate screen, which has no scrollback, until Enter is pressed.
     pub(crate) fn show_on_alternate_screen(self, text: &str) -> Result<(), CommandError> {
         let _screen = AlternateScreen::enter()?;

@@ -116,6 +116,22 @@ async fn the_previous_release_does_not_return_to_an_upgraded_cluster() {
         .unwrap();
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: builds earlier releases"]
+async fn a_rule_from_before_the_upgrade_covers_what_it_says_or_is_refused() {
+    let mut cluster = start(&Release::previous()).await;
+    let admin = Operator::of(&cluster);
+    for command in ["role set shop", "role create shop", "grant add shop"] {
+        let refused = admin.run(&format!("{command} --allow read:shop")).await;
+        refused.fails(1, &["finish the upgrade"]);
+    }
+    admin.ok("grant add shop --allow read:shop*").await;
+    admin.ok("can shop read shopping/a").await;
+    cluster.upgrade_together().unwrap();
+    wait::until_upgraded(&cluster).await.unwrap();
+    admin.ok("can shop read shopping/a").await;
+}
+
 /// Three nodes of a release, with one key.
 async fn start(release: &Release) -> Cluster {
     let options = ClusterOptions {

@@ -307,7 +307,7 @@ async fn only_a_typed_command_asks_about_passwords_and_about_many_keys() {
             .await
             .stdout
     };
-    let said = on_terminal("exec $KVCTL import a.env --prefix typed", "y").await;
+    let said = on_terminal("exec $KVCTL import a.env --prefix typed", "").await;
     assert!(said.contains("Encrypt them?"), "{said}");
     admin
         .run("get typed/PASSWORD")

@@ -61,5 +61,5 @@ impl Program {
 }
 
 const OTHER_RECOVERY_KEY: &str = "the cluster keeps another recovery key, so the given recovery secret does not open its \
-    backups; start with the secret of that key, or without one if it has shares. If that secret is lost, replace the \
+    backups; start with the secret of that key, or without one if it has shares. If that secret is lost or has leaked, replace the \
     recovery key with `kvctl keyring init-recovery --replace --secret-file FILE` (a program calls `Embedded::replace_recovery_key`)";

@@ -131,7 +131,7 @@ impl NodeDir {
             fs::remove_dir_all(&folder)?;
             tracing::warn!(
                 folder = %folder.display(),
-                "deleted the contexts of a protected folder; `kvd operator renew --out FOLDER` writes a new one"
+                "deleted the administrator's key in this protected folder; `kvd operator renew --out FOLDER` writes a new one"
             );
             holdfast_os::sync_folder(&self.path)
         };

@@ -181,7 +181,7 @@ fn keys(status: &v1::StatusResponse) -> Vec<Finding> {
             Warning,
             name,
             format!("{name}: its keys are protected, but an operator's key lies in its folder, and gives a thief of the disk every secret"),
-            format!("on {name}, copy each context from the node's folder to another machine, and delete its file NAME.key with `shred -u`"),
+            on(name, "scp -r /var/lib/holdfast/CONTEXT WORKSTATION: && shred -u /var/lib/holdfast/CONTEXT/*.key"),
         )
     }));
     let mut all = rows(status).peekable();

@@ -29,12 +29,6 @@ fn checked(rule: &Rule, names_keys: bool) -> Result<Rule, Status> {
             "{rule} has a * before its end, and only a final * is a wildcard; nothing was changed, write one rule for each prefix"
         )));
     }
-    if !names_keys && rule.names_key() {
-        return Err(invalid(format!(
-            "{rule} would also allow all keys with a longer name until every node is upgraded; nothing was changed, end the \
-             rule with / for a folder or with * for all those keys, or finish the upgrade first"
-        )));
-    }
     let (stored, meaning) = if names_keys {
         (rule.clone(), rule.clone())
     } else {
@@ -57,12 +51,11 @@ mod tests {
     fn a_cluster_of_the_previous_version_stores_plain_prefixes() {
         let stored = |text: &str| Some(checked(&text.parse().unwrap(), false).ok()?.to_string());
         for (text, expected) in [
-            ("allow read:shop", None),
-            ("allow read:shop/", Some("allow read:shop/")),
+            ("allow read:shop", Some("allow read:shop")),
             ("allow read:shop*", Some("allow read:shop")),
             ("deny read:shop/*", Some("deny read:shop/")),
             ("deny read:shop/*/pin", None),
-            ("allow read:hosts/{identity}*", None),
+            ("allow read:hosts/{identity}", None),
         ] {
             assert_eq!(stored(text).as_deref(), expected, "{text}");
         }

@@ -113,6 +113,12 @@ async fn a_new_setting_is_encrypted_typed_or_refused() {
     assert!(forms.is_secret("a/password").await);
     forms.post("save", &form("b/password", "hunter2&store=plaintext"));
     assert_eq!(forms.value("b/password").await, Some("hunter2".into()));
+    let blank = forms.client.put("c/password", "").await.unwrap().revision;
+    forms.post(
+        "save",
+        &format!("key=c/password&type=text&revision={blank}&value=hunter2"),
+    );
+    assert!(forms.is_secret("c/password").await);
 
     for (key, why) in [
         ("a/port@web3", "would reject"),

@@ -1,6 +1,7 @@
 //! `explain`: the layers of a setting and the one in effect.
 
 use holdfast_client::{Client, ConfigLayers, FleetEntry, Key, Layer, LayerEntry, Place};
+use holdfast_model::layer::null_mark;
 use serde_json::{Value as Json, json};
 
 use crate::{
@@ -105,12 +106,16 @@ impl Explain {
         self.show(session, &layers, &overridden)
     }
 
+    /// Also if a group above it is.
     async fn is_imported_null(&self, client: &Client) -> bool {
-        let mark = holdfast_model::layer::null_mark(&self.key.to_string());
-        client
-            .get(mark.as_str())
-            .await
-            .is_ok_and(|found| found.is_some())
+        let key = self.key.to_string();
+        let groups = key.match_indices('/').map(|(end, _)| &key[..end]);
+        for field in groups.chain([key.as_str()]) {
+            if let Ok(Some(_)) = client.get(null_mark(field).as_str()).await {
+                return true;
+            }
+        }
+        false
     }
 
     /// The instance that the options select among those of a rollout.

@@ -84,7 +84,7 @@ impl Undecided {
         session
             .output
             .notice(format_args!("these look like secrets: {names}"));
-        if prompt.confirm("Encrypt them? Services then need the right to reveal them.")? {
+        if prompt.recommend("Encrypt them? Services then need the right to reveal them. Otherwise all readers see them.")? {
             secrets.take_named(document, &self.prefix, &self.names)?;
         }
         Ok(())

@@ -101,13 +101,18 @@ pub(in crate::console::pages) async fn roll_back(console: &Console, request: &Re
 
 pub(in crate::console::pages) async fn save(console: &Console, request: &Request) -> Outcome {
     let (key, draft) = (request.key()?, Draft::submitted(request)?);
-    if let Err(error) = check(console, &key).await {
-        return Ok(editor(console, &key, &draft, Some(error)).await);
-    }
+    let checked = async {
+        check(console, &key).await?;
+        Ok::<_, CommandError>(console.client.get(key.clone()).await?)
+    };
+    let current = match checked.await {
+        Ok(found) => found.map(|found| found.entry),
+        Err(error) => return Ok(editor(console, &key, &draft, Some(error)).await),
+    };
     let (value, client) = (draft.value()?, &console.client);
     let (expected, note) = (Some(expected(draft.revision)), draft.note.clone());
-    let encrypts =
-        offers_encryption(&key, &draft, &value) && encryption::is_chosen(request, STORE_FIELD);
+    let encrypts = offers_encryption(&key, current.as_ref(), &value)
+        && encryption::is_chosen(request, STORE_FIELD);
     let saved = if encrypts {
         let options = SecretPutOptions {
             expected,
@@ -151,7 +156,7 @@ async fn difference(console: &Console, key: &Key, draft: &mut Draft) -> Outcome 
     let output = Output::collecting();
     schemas.warn_about_unknown(&output, [key]);
     crate::similar_keys::warn(&output, &console.client, [key]).await;
-    let is_offered = offers_encryption(key, draft, &value);
+    let is_offered = offers_encryption(key, current.as_ref(), &value);
     let value = if is_offered {
         Value::Sealed(Default::default())
     } else {
@@ -204,9 +209,12 @@ async fn check<'a>(console: &Console, key: &'a Key) -> Result<PlainWrite<'a>, Co
     Ok(write)
 }
 
-/// For an existing key, someone has already chosen plaintext.
-fn offers_encryption(key: &Key, draft: &Draft, value: &Value) -> bool {
-    draft.revision == 0 && looks_secret(&key.to_string(), value)
+/// If the present value looks like a secret too, someone has already chosen plaintext. A secret would lose its lease.
+fn offers_encryption(key: &Key, current: Option<&Entry>, value: &Value) -> bool {
+    let is_secret = |value: &Value| looks_secret(&key.to_string(), value);
+    let is_decided =
+        |entry: &Entry| entry.lease.is_some() || entry.value.as_ref().is_some_and(is_secret);
+    is_secret(value) && !current.is_some_and(is_decided)
 }
 
 fn conflict(current: Option<&Entry>) -> String {
