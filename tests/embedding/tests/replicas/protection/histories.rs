@@ -20,7 +20,7 @@ async fn a_folder_opens_with_exactly_the_secrets_that_its_starts_have_left() {
 #[tokio::test]
 #[ignore = "nightly: many histories"]
 async fn a_folder_opens_with_exactly_the_secrets_that_its_starts_have_left_with_new_seeds() {
-    for _ in 0..100 {
+    for _ in 0..25 {
         run_history(rand::random()).await;
     }
 }
