@@ -165,7 +165,7 @@ async fn restart_with_upgraded(cluster: &mut Cluster, release: &Release, upgrade
 /// The number of keys in a node's own state, if it answers.
 async fn keys_of(cluster: &Cluster, node: usize) -> Option<u64> {
     let client = cluster.client_of(node).unwrap().cluster();
-    let status = client.status_local(cluster.address(node)).await;
+    let (_, status) = client.status_each().await.pop()?;
     Some(status.ok()?.keys)
 }
 
