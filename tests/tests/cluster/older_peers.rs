@@ -53,7 +53,7 @@ async fn an_older_node_that_returns_gets_no_entries_and_is_reported() {
             .await
             .unwrap();
         let keys = wait::until("its status", TIMEOUT, || keys_of(&cluster, 2));
-        assert_eq!(keys.await.unwrap(), 1);
+        assert!(keys.await.unwrap() < KEYS_WITH_AFTER);
 
         cluster.stop(1).unwrap();
         cluster.upgrade();
@@ -83,7 +83,7 @@ async fn a_node_takes_no_entries_from_an_older_majority() {
         problems.contains("n2: it runs 0.2.3").then_some(())
     };
     wait::until("a problem", TIMEOUT, is_refused).await.unwrap();
-    assert_eq!(keys_of(&cluster, 0).await, Some(1));
+    assert!(keys_of(&cluster, 0).await.unwrap() < KEYS_WITH_AFTER);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -183,4 +183,6 @@ fn files(folder: PathBuf) -> BTreeMap<PathBuf, Vec<u8>> {
     found
 }
 
+/// A killed node may not know that even the first key was committed.
+const KEYS_WITH_AFTER: u64 = 2;
 const TIMEOUT: Duration = Duration::from_secs(30);
