@@ -6,6 +6,7 @@
 pub(crate) mod command;
 pub(crate) mod demo;
 pub(crate) mod dev;
+mod issuer;
 mod orphan;
 mod owner;
 mod recovery_shares;

@@ -10,7 +10,7 @@ use std::{
 use holdfast_client::Context;
 use holdfast_kernel::{
     dir::{
-        DirError, NodeDir,
+        DirError,
         files::{self, Mode},
     },
     identity::{AuthorityError, CertificateAuthority, NodeKey, authority::to_pem},
@@ -37,41 +37,6 @@ pub enum OperatorError {
         /// The node's folder.
         path: PathBuf,
     },
-}
-
-/// The cluster CA and the address of a voter.
-pub(crate) struct Issuer {
-    authority: CertificateAuthority,
-    address: String,
-}
-
-impl Issuer {
-    pub(crate) fn load(dir: &NodeDir) -> Result<Self, OperatorError> {
-        if !dir.holds_authority() {
-            return Err(OperatorError::NoAuthority {
-                path: dir.path().to_owned(),
-            });
-        }
-        Ok(Self {
-            authority: dir.authority()?,
-            address: dir.configuration().advertise.clone(),
-        })
-    }
-
-    /// Writes a context into `folder`. An existing one keeps its endpoints.
-    pub(crate) fn renew(
-        self,
-        folder: &Path,
-        name: &str,
-        now: SystemTime,
-    ) -> Result<PathBuf, OperatorError> {
-        let known = Context::load(folder.join(format!("{name}.toml")));
-        let endpoints = match known {
-            Ok(known) if !known.endpoints.is_empty() => known.endpoints,
-            _ => vec![self.address],
-        };
-        write_context(folder, &self.authority, name, &endpoints, now)
-    }
 }
 
 /// Writes `NAME.toml`, `NAME.crt`, `NAME.key` and `ca.crt` into `folder`, with a new key, and returns the path of

@@ -8,8 +8,8 @@ use holdfast_seal::Protector;
 
 use super::{absolute, secret_files::SecretFiles};
 use crate::{
-    cli::{owner::AsOwner, run::forbid_core_dumps, service_dir, start::resolved},
-    setup::operator::{ADMIN, Issuer},
+    cli::{issuer::Issuer, owner::AsOwner, run::forbid_core_dumps, service_dir, start::resolved},
+    setup::operator::ADMIN,
 };
 
 #[derive(Debug, Subcommand)]

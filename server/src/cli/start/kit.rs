@@ -23,9 +23,9 @@ use zeroize::Zeroizing;
 
 use super::resolved;
 use crate::{
-    cli::{owner::AsOwner, recovery_shares},
+    cli::{issuer::Issuer, owner::AsOwner, recovery_shares},
     features::recovery::kit::NOTE,
-    setup::operator::{ADMIN, Issuer},
+    setup::operator::ADMIN,
 };
 
 /// A checked place for the kit of the node in `dir`.
