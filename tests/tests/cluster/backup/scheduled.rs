@@ -320,9 +320,11 @@ async fn after_a_revert_a_new_key_is_backed_up_and_the_backup_of_the_lost_one_st
     cluster.run(0).unwrap();
     copies_another(&cluster, &mut made).await;
 
-    // As if the backups were on another disk.
+    // As if the backups were on another disk. Without their summary, the next start would make a backup in any case.
     cluster.kill(0);
-    fs::rename(node.join("backups"), snapshot.join("backups")).unwrap();
+    for name in ["backups", "backup-summary"] {
+        fs::rename(node.join(name), snapshot.join(name)).unwrap();
+    }
     fs::remove_dir_all(&node).unwrap();
     fs::rename(&snapshot, &node).unwrap();
     cluster.run(0).unwrap();
