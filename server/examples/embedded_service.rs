@@ -10,12 +10,20 @@
 //! ```
 //!
 //! Open `https://localhost:8441`, and sign in with your name and `$ADMIN_PASSWORD`. The browser warns until you upload a
-//! certificate that it trusts. `docs/guides/embedding.md` shows how to add the restore of a backup and the replacement of a node.
+//! certificate that it trusts.
+//!
+//! If a shop does not start, its error names the repair. Start it once with that repair after the other arguments:
+//!
+//! | repair | when |
+//! |---|---|
+//! | `replace` | its folder is lost or damaged, and most shops still run |
+//! | `recover` | most other shops are lost for good, or it has lost writes that no other shop has |
+//! | `restore FILE` | every folder is lost or damaged; `FILE` is a download, or a backup in the subfolder `backups` |
 
+use std::io::{self, Write as _};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::{
-    collections::BTreeSet, convert::Infallible, env, fmt::Display, sync::Arc, time::Duration,
-};
+use std::{collections::BTreeSet, convert::Infallible, env, error::Error};
+use std::{fmt::Display, sync::Arc, time::Duration};
 
 use anyhow::{Context as _, ensure};
 use axum::extract::{Path, Request, State};
@@ -52,11 +60,13 @@ struct Shop {
     runs_job: Arc<AtomicBool>,
 }
 
+/// An error is printed with all its causes, which name the file and the repair.
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     let arguments: Vec<String> = env::args().skip(1).collect();
-    let [dir, https, listen] = &arguments[..] else {
-        anyhow::bail!("usage: embedded_service DIR HTTPS_ADDRESS REPLICA_ADDRESS");
+    let arguments = Vec::from_iter(arguments.iter().map(String::as_str));
+    let [dir, https, listen, ref repair @ ..] = arguments[..] else {
+        anyhow::bail!(USAGE);
     };
     let var = |name| env::var(name).with_context(|| format!("set the variable {name}"));
     let password = var("ADMIN_PASSWORD")?;
@@ -64,13 +74,25 @@ async fn main() -> anyhow::Result<()> {
         password.len() >= 16,
         "ADMIN_PASSWORD is too short; use at least 16 characters"
     );
-    let logs = tracing_subscriber::fmt();
+    // The logs may go to a full disk, where the report of a lost line would panic.
+    let logs = tracing_subscriber::fmt().log_internal_errors(false);
     logs.with_env_filter("warn,openraft=off").init();
 
     let replica = Embedded::new(dir)
         .listen(listen)
         .cluster(var("CLUSTER_SECRET")?, var("ADDRESSES")?.split(','))
         .recovery_secret(var("RECOVERY_SECRET")?);
+    match *repair {
+        [] => {}
+        ["replace"] => replica.replace().await?,
+        ["recover"] => {
+            let recovery = replica.recover().await?;
+            say(&recovery);
+            recovery.apply().await?;
+        }
+        ["restore", file] => replica.restore(file).await?,
+        _ => anyhow::bail!(USAGE),
+    }
     let node = replica.start().await?;
     let shop = open(&node).await?;
     tokio::select! {
@@ -83,6 +105,7 @@ async fn main() -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Writes only at the first start. Later starts therefore work on a full disk, and the page reports that among its findings.
 async fn open(node: &Node) -> anyhow::Result<Shop> {
     let (client, web) = (node.client(), CERTIFICATE.parse()?);
     let first = IssueCertificate {
@@ -128,7 +151,7 @@ async fn serve(address: &str, shop: &Shop, password: &str) -> anyhow::Result<()>
         .with_state(shop.clone());
     let tls = tokio_rustls::TlsAcceptor::from(Arc::new(shop.certificate.server_config()));
     let mut listener = TcpListener::bind(address).await?;
-    println!("serving at https://{address}");
+    say(format!("serving at https://{address}"));
     loop {
         let (stream, _) = Listener::accept(&mut listener).await;
         let handshake = time::timeout(Duration::from_secs(10), tls.accept(stream));
@@ -224,11 +247,6 @@ async fn rotate_key(shop: State<Shop>, person: Person) -> Answer<String> {
 }
 
 async fn download_backup(shop: State<Shop>) -> Answer<Vec<u8>> {
-    // A backup has no last good settings, so the restored shop would not start.
-    if let Some(rejected) = shop.settings.status().rejected {
-        let error = rejected.error;
-        return Err(invalid(format!("correct the settings first: {error}")));
-    }
     let backups = shop.client.backups();
     let made = backups.create(None).await.map_err(unavailable)?.backup;
     let test_restore = backups.verify(made.member, &made.name, true);
@@ -272,12 +290,18 @@ async fn write_reports(shop: &Shop) -> anyhow::Result<Infallible> {
     let lock = shop.client.lock(JOB_LOCK, Default::default()).await?;
     shop.runs_job.store(true, Ordering::Relaxed);
     loop {
-        println!("report: {}", shop.key.encrypt(b"no orders", b"").await?);
+        let report = shop.key.encrypt(b"no orders", b"").await?;
+        say(format!("report: {report}"));
         tokio::select! {
             () = time::sleep(Duration::from_mins(shop.settings.load().report_minutes)) => {}
             () = lock.lost() => anyhow::bail!("it has lost the lock"),
         }
     }
+}
+
+/// Not `println!`, which panics if the output goes to a full disk.
+fn say(line: impl Display) {
+    drop(writeln!(io::stdout(), "{line}"));
 }
 
 type Answer<T = Response> = Result<T, Failure>;
@@ -303,14 +327,20 @@ fn not_written(error: WriteError) -> Failure {
     }
 }
 
-fn invalid(error: impl Display) -> Failure {
-    (StatusCode::UNPROCESSABLE_ENTITY, error.to_string())
+fn invalid(error: impl Into<Box<dyn Error + Send + Sync>>) -> Failure {
+    (StatusCode::UNPROCESSABLE_ENTITY, with_causes(error.into()))
 }
 
-fn unavailable(error: impl Display) -> Failure {
-    (StatusCode::SERVICE_UNAVAILABLE, error.to_string())
+fn unavailable(error: impl Into<Box<dyn Error + Send + Sync>>) -> Failure {
+    (StatusCode::SERVICE_UNAVAILABLE, with_causes(error.into()))
 }
 
+fn with_causes(error: Box<dyn Error + Send + Sync>) -> String {
+    format!("{:#}", anyhow::Error::from_boxed(error))
+}
+
+const USAGE: &str =
+    "usage: embedded_service DIR HTTPS_ADDRESS REPLICA_ADDRESS [replace | recover | restore FILE]";
 const PREFIX: &str = "shop/";
 const JOB_LOCK: &str = "shop/job";
 const CERTIFICATE: &str = "web";

@@ -7,6 +7,7 @@ mod shop;
 
 use std::fs;
 
+use holdfast_client::{Client, Context};
 use holdfast_tests::harness::wait;
 use rustix::process::Signal;
 use serde_json::json;
@@ -130,6 +131,38 @@ async fn a_shop_needs_its_password_for_the_admin_routes_and_a_secret_to_start() 
     assert!(!other.process.wait(TIMEOUT).unwrap().success());
     let log = fs::read_to_string(other.process.log()).unwrap();
     assert!(log.contains("neither the cluster secret"), "{log}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_shop_restores_a_backup_with_rejected_settings_and_starts_as_it_ran() {
+    let site = Site::new::<1>();
+    let shop = site.start(0);
+    let context = Context::load(site.context(&shop).await).unwrap();
+    let client = Client::connect(&context).await.unwrap();
+    let mut form = shop.json("/settings").await;
+    form["settings"]["greeting"] = json!("hello");
+    form["settings"]["mail_password"] = json!(MAIL_PASSWORD);
+    assert_eq!(shop.save(&form).0, 200);
+    client.put("shop/report_minutes", 0).await.unwrap();
+    wait::until("the report of the rejection", TIMEOUT, || async {
+        let findings = client.cluster().health().await.ok()?.findings;
+        findings.into_iter().find(|it| it.id == "client-rejected")
+    })
+    .await
+    .unwrap();
+
+    let credentials = format!("Ada:{PASSWORD}");
+    let download = shop.send_as(Some(&credentials), "POST", "/backup", "");
+    let mut download = download.unwrap();
+    assert_eq!(download.status(), 200);
+    let file = site.folder.join("shop.hfb");
+    fs::write(&file, download.body_mut().read_to_vec().unwrap()).unwrap();
+
+    let other = Site::new::<1>();
+    let restored = other.spawn(0, other.command(0).arg("restore").arg(&file));
+    restored.wait_for_greeting("hello").await;
+    let findings = restored.json("/status").await["findings"].to_string();
+    assert!(findings.contains("report_minutes"), "{findings}");
 }
 
 const MAIL_PASSWORD: &str = "the password of the mail server";

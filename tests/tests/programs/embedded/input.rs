@@ -1,9 +1,9 @@
 //! What the example refuses, and what its history shows.
 
-use std::{process::Command, time::Duration};
+use std::process::Command;
 
 use holdfast_client::{Client, Context, LockOptions};
-use holdfast_tests::harness::{Folder, wait};
+use holdfast_tests::harness::Folder;
 use serde_json::json;
 
 use super::shop::{Site, joined, new_certificate, new_certificate_with};
@@ -76,24 +76,6 @@ async fn the_history_of_a_shop_leaves_out_only_the_keys_of_locks() {
     let history = shop.json("/history").await;
     let keys = Vec::from_iter(history.as_array().unwrap().iter().map(|it| &it["key"]));
     assert_eq!(keys, ["shop/jobs", "shop/job/retries"]);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_shop_offers_no_backup_with_which_it_could_not_start() {
-    let site = Site::new::<1>();
-    let shop = site.start(0);
-    let context = Context::load(site.context(&shop).await).unwrap();
-    let client = Client::connect(&context).await.unwrap();
-    shop.wait_for_greeting("Welcome").await;
-    client.put("shop/report_minutes", 0).await.unwrap();
-    let is_rejected = || async {
-        let findings = shop.json("/status").await["findings"].to_string();
-        findings.contains("report_minutes").then_some(())
-    };
-    let rejection = wait::until("the rejection", Duration::from_secs(60), is_rejected);
-    rejection.await.unwrap();
-    let (status, message) = shop.send("POST", "/backup", "").unwrap();
-    assert_eq!(status, 422, "{message}");
 }
 
 /// With its key.
