@@ -1,6 +1,9 @@
 //! Cluster time, which leaders stamp into commands.
 
-use std::{fmt, time::SystemTime};
+use std::{
+    fmt,
+    time::{Duration, SystemTime},
+};
 
 use serde::{Serialize, Serializer};
 
@@ -58,6 +61,16 @@ impl fmt::Display for Timestamp {
             None => f.pad(&format!("{} ms", self.0)),
         }
     }
+}
+
+/// When this release was made, 2027-01-01, as the time since 1970.
+#[doc(hidden)]
+pub const RELEASED: Duration = Duration::from_secs(1_798_761_600);
+
+/// Whether a time lies before this release was made, so that a clock that shows it was never set.
+#[doc(hidden)]
+pub fn is_unset(time: impl Into<Timestamp>) -> bool {
+    u128::from(time.into().0) < RELEASED.as_millis()
 }
 
 impl Serialize for Timestamp {

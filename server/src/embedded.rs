@@ -3,6 +3,7 @@
 mod error;
 mod founding;
 mod list;
+mod loss;
 mod newcomer;
 mod protection;
 mod repair;
@@ -17,7 +18,7 @@ use std::{
 };
 
 use holdfast_kernel::{
-    dir::{DirError, KeyUnlock, Maker, NodeDir},
+    dir::{DirError, KeyUnlock, Maker, NodeDir, rebuild_configuration},
     identity::JoinToken,
     listed::{ReplicaList, default_name},
 };
@@ -273,7 +274,7 @@ impl Embedded {
 
     /// Makes a new replica join the cluster that has created this token. An existing replica stays in its cluster.
     ///
-    /// Prefer [`Embedded::cluster`]. You need a token only if the cluster has no secret, or after its CA was replaced. A client
+    /// Prefer [`Embedded::cluster`]. You need a token only if the cluster has no secret. A client
     /// of the cluster gets one from [`create_token`](holdfast_client::admin::ClusterClient::create_token).
     pub fn join(self, token: impl Into<String>) -> Self {
         self.with_origin(Origin::Joins(token.into()))
@@ -284,6 +285,9 @@ impl Embedded {
     /// The first start with [`Embedded::cluster`] or [`Embedded::recovery_secret`] waits until the replica is ready. It has no
     /// time limit, and logs a warning that says what it is waiting for. Dropping the future ends the wait. Other starts return
     /// before there is a leader, so a replica also starts alone. To wait for a leader, call [`Node::ready_within`].
+    ///
+    /// A wrong clock, a full disk or a file that can be rebuilt prevents no start. A replica that has lost acknowledged writes
+    /// waits in the same way, until its peers have sent them again.
     ///
     /// # Errors
     ///
@@ -298,6 +302,7 @@ impl Embedded {
     /// * [`EmbeddedError::Init`] or [`EmbeddedError::Join`] if a new replica cannot found or join the cluster. A replica that has
     ///   lost its folder is refused until you call [`Embedded::replace`].
     /// * [`EmbeddedError::Start`] if the port is in use, no secret opens the keys, or the member was removed or runs elsewhere.
+    ///   Also if the folder is damaged, or has lost writes that no peer has. The message then names the repair.
     ///
     /// # Examples
     ///
@@ -334,12 +339,25 @@ impl Embedded {
 
     /// `None` if the folder has no replica yet. The replica may be fenced.
     fn open(&self) -> Result<Option<NodeDir>, DirError> {
+        self.rebuild_configuration()?;
         match NodeDir::open_to_recover(&self.dir) {
             Ok(dir) => Ok(Some(dir)),
             Err(DirError::Missing { .. }) => Ok(None),
             Err(DirError::Unfinished { maker, .. }) if maker != Maker::Restore => Ok(None),
             Err(error) => Err(error),
         }
+    }
+
+    /// A program that names its address knows all that the other files of the folder do not say.
+    fn rebuild_configuration(&self) -> Result<(), DirError> {
+        if self.listen.is_none() && self.advertise.is_none() {
+            return Ok(());
+        }
+        rebuild_configuration(&self.dir, |configuration| {
+            configuration.listen = self.listen_address();
+            configuration.advertise = self.own_address().to_owned();
+            configuration.etcd.clone_from(&self.etcd);
+        })
     }
 
     /// What an earlier start has begun in the folder.

@@ -23,7 +23,7 @@ pub struct Command {
     pub guard: ::core::option::Option<Guard>,
     #[prost(
         oneof = "command::Body",
-        tags = "10, 11, 12, 13, 14, 20, 21, 22, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 50, 51, 52, 53, 54, 55, 56, 57, 60, 61, 62, 63, 64, 65, 66, 70, 90, 91"
+        tags = "10, 11, 12, 13, 14, 20, 21, 22, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 50, 51, 52, 53, 54, 55, 56, 57, 60, 61, 62, 63, 64, 65, 66, 70, 90, 91"
     )]
     pub body: ::core::option::Option<command::Body>,
 }
@@ -73,6 +73,8 @@ pub mod command {
         Tick(super::Tick),
         #[prost(message, tag = "41")]
         TimeCorrect(super::TimeCorrect),
+        #[prost(message, tag = "42")]
+        SecretBar(super::SecretBar),
         /// 80-89: reserved for restore.
         #[prost(message, tag = "50")]
         RoleSet(super::super::super::v1::AccessRole),
@@ -534,6 +536,12 @@ pub struct AuthorityRetire {
     #[prost(uint64, tag = "1")]
     pub generation: u64,
 }
+/// Lets a cluster secret admit no replica any more. Requires cluster version 5.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SecretBar {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub digest: ::prost::bytes::Bytes,
+}
 /// Initializes a cluster. Always its first command.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ClusterInit {
@@ -819,7 +827,7 @@ pub struct SnapshotMeta {
 pub struct StateRow {
     #[prost(
         oneof = "state_row::Row",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21, 22, 23, 30, 31, 32, 33, 40, 50"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 20, 21, 22, 23, 30, 31, 32, 33, 40, 50"
     )]
     pub row: ::core::option::Option<state_row::Row>,
 }
@@ -852,6 +860,8 @@ pub mod state_row {
         Authority(super::AuthorityRow),
         #[prost(message, tag = "12")]
         ClusterVersion(super::ClusterVersionRow),
+        #[prost(message, tag = "13")]
+        BarredSecrets(super::BarredSecretsRow),
         #[prost(message, tag = "20")]
         Role(super::super::super::v1::AccessRole),
         #[prost(message, tag = "21")]
@@ -888,6 +898,15 @@ pub struct ClusterVersionRow {
     /// the same
     #[prost(message, repeated, tag = "4")]
     pub version_skips: ::prost::alloc::vec::Vec<super::super::v1::VersionSkip>,
+}
+/// The cluster secrets that admit no replica. From cluster version 5 on.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BarredSecretsRow {
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub digests: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// the CA was replaced since the last one was stored
+    #[prost(bool, tag = "2")]
+    pub awaits_digest: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TimeJump {

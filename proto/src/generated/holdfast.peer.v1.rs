@@ -287,6 +287,9 @@ pub struct RenewCertificateResponse {
     /// DER
     #[prost(bytes = "bytes", tag = "1")]
     pub certificate: ::prost::bytes::Bytes,
+    /// DER; it may have been signed again with other dates
+    #[prost(bytes = "bytes", tag = "2")]
+    pub ca_certificate: ::prost::bytes::Bytes,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ClockRequest {}

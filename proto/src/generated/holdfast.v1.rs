@@ -288,6 +288,9 @@ pub struct RangeRequest {
     /// `count` is only that of the entries, so a small page of a large range is cheap
     #[prost(bool, tag = "11")]
     pub without_count: bool,
+    /// `revision` comes from a fleet report, so a restore from a backup has not ended it
+    #[prost(bool, tag = "12")]
+    pub across_restore: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RangeResponse {
@@ -6394,6 +6397,10 @@ pub struct RevealRequest {
     /// ask again later.
     #[prost(bool, tag = "7")]
     pub by_local_policy: bool,
+    /// A mirror asks, as for settings, a certificate or a key. A node with a full disk still records that for the program that
+    /// embeds it.
+    #[prost(bool, tag = "8")]
+    pub for_mirror: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 #[prost(skip_debug)]

@@ -85,11 +85,15 @@ impl ReplicaList {
             .collect()
     }
 
+    /// Recognises the secret, and opens nothing.
+    pub(crate) fn secret_digest(&self) -> [u8; 32] {
+        blake3::derive_key("holdfast 1 site", &self.spellings[0])
+    }
+
     /// What a folder remembers of these settings.
     pub fn site(&self) -> Site {
-        let digest = blake3::derive_key("holdfast 1 site", &self.spellings[0]);
         Site {
-            secret_digest: hex::encode(digest),
+            secret_digest: hex::encode(self.secret_digest()),
             addresses: self.addresses.clone(),
         }
     }

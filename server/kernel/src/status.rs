@@ -90,11 +90,8 @@ pub fn not_readable(state: &State, error: &ReadError) -> Status {
 
 /// Says so if a revision lies before a restore, and nothing was compacted since.
 pub fn ended_by_restore(state: &State, revision: u64) -> Option<String> {
-    // A restore gives the cluster a new id, skips revisions, and compacts up to the skip. A recovery only skips.
-    let (cluster, oldest) = (state.cluster()?, state.compacted());
-    let skip = state.folder_versions().last_skip(oldest)?;
-    let is_restore = cluster.id != cluster.lineage && skip.revision == oldest;
-    (is_restore && revision < oldest)
+    let oldest = state.restored_at()?;
+    (revision < oldest)
         .then(|| format!("a restore from a backup has ended the history before revision {oldest}"))
 }
 

@@ -76,6 +76,11 @@ pub(in crate::api) async fn range(
         match Revision::new(request.revision) {
             Some(revision) if revision.get() != state.revision() => {
                 let context = Arc::clone(context);
+                let state = if request.across_restore {
+                    state.across_restore()
+                } else {
+                    state
+                };
                 history::on_blocking_thread(move || {
                     then(&context, &state, &range, revision, wanted)
                 })

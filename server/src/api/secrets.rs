@@ -154,7 +154,11 @@ impl Secrets for SecretsService {
         }
         let (id, meta) = self.find(&key, request.revision)?;
         let act = act.allowed(rule).revision(id.revision.get());
-        self.context.audit.record(act).await?;
+        if request.for_mirror && caller.is_embedded() {
+            self.context.audit.record_in_reserve(act).await?;
+        } else {
+            self.context.audit.record(act).await?;
+        }
         let plaintext = self.decrypt(&id, meta.version, deadline).await?;
         Ok(Response::new(v1::RevealResponse {
             header: self.context.header_now(),

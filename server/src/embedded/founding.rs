@@ -40,7 +40,7 @@ pub(super) fn next_step(list: &ReplicaList, own: &Stage, before: &Answers, now: 
         let Some(Stage::Empty { start }) = stage else {
             return Step::Wait(format!(
                 "{address} knows of a cluster, but no listed replica has its data, so it needs a recovery: bring a folder \
-                 back, or run `kvd restore` on one replica (a program calls `Embedded::restore`). To found a new cluster, empty all folders"
+                 back, or run `kvd restore` on one replica (a program calls `Embedded::restore`). To found a new cluster, move all folders away"
             ));
         };
         starts.push(*start);

@@ -1,4 +1,4 @@
-//! What a program does before its start if one, most or all replicas have lost their folders.
+//! What a program does before its start if one, most or all replicas have lost their folders, or have damaged ones.
 
 use std::{
     collections::BTreeMap,
@@ -10,8 +10,10 @@ use std::{
 use futures::future::BoxFuture;
 use holdfast_kernel::{
     dir::{
-        DirError, Maker, NodeDir, UnfinishedDir, refuse_nested,
-        starts::{BackupId, Place},
+        DirError, Maker, NodeDir, UnfinishedDir,
+        damage::{move_aside, moved_file},
+        refuse_nested,
+        starts::{BackupId, Place, Starts},
     },
     listed::{
         ReplicaList,
@@ -33,8 +35,11 @@ impl Embedded {
     /// Gives a replica that has lost its folder a new one. Call it before [`Embedded::start`].
     ///
     /// The cluster removes the member at this address, and admits a new member. The call waits for a majority of the other
-    /// replicas, without a time limit. It does nothing if the folder has a replica. If no replica has a cluster, it takes part
-    /// in the founding.
+    /// replicas, without a time limit. It does nothing if the folder has a replica that can start. If no replica has a cluster,
+    /// it takes part in the founding.
+    ///
+    /// If the folder is damaged, its content first moves to the subfolder `damaged-1`. A wrong secret, a wrong clock or a full disk
+    /// is no damage.
     ///
     /// At a new address, the replica joins first. After its start, it removes the silent member that has left the list, once
     /// every listed address answers as a voter with the same list.
@@ -45,7 +50,8 @@ impl Embedded {
     ///
     /// * [`EmbeddedError::NoList`] if you have not called [`Embedded::cluster`].
     /// * [`EmbeddedError::Bootstrap`] or [`EmbeddedError::Name`] if an argument cannot be used.
-    /// * [`EmbeddedError::Dir`] if the folder is in use, has other content, or is that of a fenced replica.
+    /// * [`EmbeddedError::Dir`] if the folder is in use, has other content, or is that of a fenced replica. Also if it is damaged,
+    ///   and the list has no other replica.
     /// * [`EmbeddedError::Start`] if the replica cannot listen at its address.
     /// * [`EmbeddedError::Init`] or [`EmbeddedError::Join`] if the replica cannot found or join the cluster.
     ///
@@ -64,6 +70,11 @@ impl Embedded {
     /// ```
     pub async fn replace(&self) -> Result<(), EmbeddedError> {
         let list = self.list()?.ok_or(EmbeddedError::NoList)?;
+        match self.damage().await {
+            Some(damage) if list.others().next().is_none() => return Err(damage.into()),
+            Some(_) => move_aside(&self.dir, Maker::Join)?,
+            None => {}
+        }
         match self.open()? {
             Some(dir) => dir.check_not_fenced()?,
             None => {
@@ -74,7 +85,25 @@ impl Embedded {
         Ok(())
     }
 
-    /// Prepares the recovery of a cluster from this stopped replica, after most of the others were lost for good.
+    /// The damage that keeps the folder from starting, if there is any. The caller meets every other error by itself.
+    async fn damage(&self) -> Option<DirError> {
+        let (replica, unlock) = (self.clone(), self.unlock().ok()?);
+        let has_others = self
+            .list()
+            .ok()?
+            .is_some_and(|it| it.others().next().is_some());
+        let examining = tokio::task::spawn_blocking(move || {
+            let Some(mut dir) = replica.open()? else {
+                return Ok(());
+            };
+            dir.unlock_with(unlock);
+            dir.examine(has_others, SystemTime::now())
+        });
+        examining.await.ok()?.err().filter(DirError::is_damage)
+    }
+
+    /// Prepares the recovery of a cluster from this stopped replica, after most of the others were lost for good. It also accepts
+    /// the loss of writes that no replica has any more.
     ///
     /// The call examines the replica, and changes none of its data. [`Recovery::apply`] then makes the replica the only voter.
     /// **Writes that had not reached this replica are lost.** The other replicas join again if they start with empty folders.
@@ -112,6 +141,7 @@ impl Embedded {
 
     fn examine(&self) -> BoxFuture<'_, Result<Recovery, RecoverError>> {
         Box::pin(async move {
+            self.rebuild_configuration()?;
             let mut dir = NodeDir::open_to_recover(&self.dir)?;
             let unusable = |error: EmbeddedError| RecoverError::List(Box::new(error));
             let list = self.list().map_err(|error| unusable(error.into()))?;
@@ -158,13 +188,16 @@ impl Embedded {
         Ok(is_copy)
     }
 
-    /// Fills the empty folder of this replica from a backup, after all replicas were lost.
+    /// Fills the empty or damaged folder of this replica from a backup, after all replicas were lost.
     ///
     /// Call it on one replica, before [`Embedded::start`]. The others join when they start with empty folders.
     /// [`Embedded::recovery_secret`] opens the backup. The cluster gets a new id and CA, so clients outside your program need
     /// new contexts.
     ///
-    /// If the folder already comes from a restore, the call only logs a warning, unless the file is another backup.
+    /// If the folder is damaged, its content first moves to the subfolder `damaged-1`, also a backup in it.
+    ///
+    /// If the folder already comes from a restore, the call only logs a warning, unless the file is another backup. If that
+    /// folder is damaged, the call restores it again, unless the previous start has called for the same backup too.
     ///
     /// # Errors
     ///
@@ -189,25 +222,41 @@ impl Embedded {
     /// # Ok(()) }
     /// ```
     pub async fn restore(&self, backup: impl Into<PathBuf>) -> Result<(), EmbeddedError> {
-        self.restore_from(backup.into()).await
+        self.restore_from(backup.into()).await?;
+        if let Err(error) = Starts::update(&self.dir, |it| it.restore_caller = Some(*PROCESS)) {
+            tracing::warn!(%error, "could not store that this start has called `restore`");
+        }
+        Ok(())
+    }
+
+    /// Whether `restore` has acted on this folder already, and is not to act again.
+    fn repeats_restore(&self, backup: &Path, is_damaged: bool) -> Result<bool, EmbeddedError> {
+        let starts = Starts::read(&self.dir)?;
+        let is_other = (starts.backup.as_ref()).is_some_and(|it| is_other_backup(backup, it));
+        if is_damaged {
+            // An argument that has stayed must not take the cluster back to its old backup unnoticed.
+            return Ok(!is_other && starts.restore_caller.is_some_and(|it| it != *PROCESS));
+        }
+        // An interrupted restore has left no node.
+        let Ok(dir) = NodeDir::open_without_lock(&self.dir) else {
+            return Ok(false);
+        };
+        if is_other {
+            let (dir, file) = (self.dir.clone(), backup.to_owned());
+            return Err(EmbeddedError::OtherBackup { dir, file });
+        }
+        Ok(starts.backup.is_some() || is_restored(&dir))
     }
 
     fn restore_from(&self, backup: PathBuf) -> BoxFuture<'_, Result<(), EmbeddedError>> {
         Box::pin(async move {
-            if let Some(dir) = NodeDir::open_without_lock(&self.dir)
-                .ok()
-                .filter(is_restored)
-            {
-                if dir
-                    .starts()?
-                    .backup
-                    .is_some_and(|restored| is_other_backup(&backup, &restored))
-                {
-                    let dir = self.dir.clone();
-                    return Err(EmbeddedError::OtherBackup { dir, file: backup });
-                }
+            let is_damaged = self.damage().await.is_some();
+            // An interrupted restore may have moved it.
+            let backup = moved_file(&self.dir, &backup).unwrap_or(backup);
+            if self.repeats_restore(&backup, is_damaged)? {
                 tracing::warn!(
-                    "`restore` does nothing, because this folder was restored already. Remove the call; to restore again, move the folder away"
+                    "`restore` does nothing, because this folder was restored already. Remove the call. To restore a damaged \
+                     folder again, first start once without it"
                 );
                 return Ok(());
             }
@@ -234,6 +283,9 @@ impl Embedded {
                 let dir = options.dir.clone();
                 let folder = || {
                     refuse_nested(&dir)?;
+                    if is_damaged {
+                        move_aside(&dir, Maker::Restore)?;
+                    }
                     UnfinishedDir::start_over(&dir, Maker::Restore)?;
                     Ok(dir)
                 };
@@ -249,6 +301,13 @@ impl Embedded {
 pub(super) fn note_start(dir: &NodeDir) -> Result<(), DirError> {
     let generation = own_generation(dir)?;
     dir.update_starts(|starts| starts.recover.start(*PROCESS, generation))
+}
+
+/// Stores that this process has not called [`Embedded::restore`], if it has not. A damaged folder may not get further than this.
+pub(super) fn note_start_without_restore(folder: &Path) {
+    let forget = |starts: &mut Starts| starts.restore_caller.take_if(|it| *it != *PROCESS);
+    // The start reports a folder that it cannot use.
+    drop(Starts::update(folder, forget));
 }
 
 /// The revision of the folder's generation, if that has begun on this node.

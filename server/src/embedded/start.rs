@@ -13,7 +13,7 @@ use holdfast_kernel::{
 };
 
 use super::{
-    Embedded, EmbeddedError, JOIN_TIMEOUT, Origin, newcomer, protection, repair, secrets,
+    Embedded, EmbeddedError, JOIN_TIMEOUT, Origin, loss, newcomer, protection, repair, secrets,
     waiting::Waiting,
 };
 use crate::{
@@ -30,6 +30,7 @@ impl Embedded {
         Box::pin(async move {
             let list = self.list()?;
             let unlock = self.unlock()?;
+            repair::note_start_without_restore(&self.dir);
             let mut dir = match self.open()? {
                 Some(dir) => dir,
                 None => create(&self.for_new_folder().await, list.as_ref()).await?,
@@ -57,15 +58,15 @@ impl Embedded {
         })
     }
 
-    /// Everything after it: the first wait for a majority, the secrets, the protection of the folder, and the report of
+    /// Everything after it: the check for lost writes, the first wait for a majority, the secrets, the protection of the folder, and the report of
     /// ignored arguments.
     pub(crate) fn settle<'a>(&'a self, node: &'a Node) -> BoxFuture<'a, Result<(), EmbeddedError>> {
         Box::pin(async move {
             let context = node.context();
+            let mut waiting = Waiting::shown_in(&self.wait_reason);
+            loss::check(node, &mut waiting).await?;
             if context.listed.iter().any(|listed| listed.is_forming) {
-                Waiting::shown_in(&self.wait_reason)
-                    .until_ready(node)
-                    .await?;
+                waiting.until_ready(node).await?;
             }
             if let Some(key) = self.recovery_key()? {
                 secrets::enable(node, key).await?;

@@ -53,7 +53,7 @@ impl Node {
                     "some requests did not complete in time; their clients retry at other nodes"
                 );
             }
-            self.context.replica.store().cancel_snapshots();
+            self.context.replica.cancel_disk_work();
             self.tasks.wait().await;
             self.bootstrap.abort();
             self.context.audit.end().await;

@@ -129,7 +129,7 @@ pub enum StartError {
     /// names those versions.
     #[error("{0}")]
     RemovedWithKeys(String),
-    /// The node's replica did not start, for example because its log or snapshot cannot be read.
+    /// The node's replica did not start, for example because it may not read its log.
     #[error("the replica did not start")]
     Replica(#[from] holdfast_raft::StartError),
     /// The node's threads, audit log or services did not start. The text gives the cause.
@@ -250,7 +250,18 @@ impl Node {
             clock: clocks.clock(),
             ..ReplicaOptions::new(configuration.id, dir.data(), dial.clone())
         })
-        .await?;
+        .await
+        .map_err(|error| match error {
+            holdfast_raft::StartError::Damaged { path, why } => {
+                DirError::Damaged { path, why }.into()
+            }
+            other => StartError::Replica(other),
+        })?;
+        let is_listed_with_others = listed.iter().any(|it| it.list.others().next().is_some());
+        if replica.health().lacks_entries && !is_listed_with_others && !dir.knows_peers() {
+            replica.shutdown().await;
+            return Err(dir.lost_writes().into());
+        }
         // A full disk prevents no start.
         if let Err(error) = dir.upgrade() {
             tracing::warn!(%error, "an earlier release could still run this folder");
@@ -261,6 +272,7 @@ impl Node {
             dir.audit(),
             configuration.id,
             audit_settings.retention(),
+            dir.reserve(),
             move || clock.wall_ms(),
         )
         .map_err(|error| StartError::Services(error.to_string()))?;
@@ -356,6 +368,11 @@ impl Node {
 
     pub(crate) fn context(&self) -> &NodeContext {
         &self.context
+    }
+
+    /// `None` on a witness.
+    pub(crate) fn caches(&self) -> Option<&ReplicaCaches> {
+        self.caches.as_deref()
     }
 
     /// Runs a task that ends with the node.

@@ -66,7 +66,7 @@ async fn members_in_log(dir: &NodeDir) -> Option<BTreeMap<String, String>> {
     let data = dir.data();
     let copying = tokio::task::spawn_blocking(move || Workspace::create(&data));
     let workspace = copying.await.ok()?.ok()?;
-    let log = Salvaged::open(&workspace.copy(), dir.configuration().id).await;
+    let log = Salvaged::open(&workspace.copy()).await;
     let state = log.ok()?.state();
     let members = state.members().filter(|member| !member.removed);
     let addresses = members.map(|member| (member.name.to_string(), member.address.to_string()));

@@ -68,7 +68,7 @@ impl Drop for NodeRuntime {
     fn drop(&mut self) {
         let (runtime, node) = (self.runtime.take(), self.node.detach());
         if let Some(node) = &node {
-            node.context.replica.store().cancel_snapshots();
+            node.context.replica.cancel_disk_work();
         }
         let (stopping, stopped) = mpsc::channel::<()>();
         std::thread::spawn(move || {

@@ -8,5 +8,5 @@ use holdfast_seal::NodeKey;
 
 /// They are encrypted with a key that is derived from that of the node.
 pub(crate) fn open(dir: &NodeDir, key: &NodeKey) -> Arc<ReplicaCaches> {
-    ReplicaCaches::new(&dir.client_caches(), key.cache_key())
+    ReplicaCaches::new(&dir.client_caches(), key.cache_key(), dir.reserve())
 }

@@ -18,7 +18,7 @@ use holdfast_kernel::{
         configuration::NodeConfiguration, generation::write_generation,
     },
     identity::{
-        AuthorityError, CertificateAuthority, Identity, JoinToken, KeyError,
+        AuthorityError, CertificateAuthority, Identity, JoinToken, KeyError, is_same_ca,
         tls::{
             self, dial,
             verify::{PinnedAuthority, Verifier},
@@ -297,7 +297,7 @@ impl Admission {
         name: &NodeName,
     ) -> Result<Self, JoinError> {
         let invalid = |what: &str| JoinError::Answer(what.to_owned());
-        if answer.ca_certificate[..] != presented[..] {
+        if !is_same_ca(&answer.ca_certificate, presented) {
             return Err(invalid("its CA is not the one that the server presented"));
         }
         if answer.cluster_id != token.cluster_id() || answer.id == 0 {

@@ -270,6 +270,10 @@ fn perform(
             }
             Ok(ReplyBody::Done)
         }
+        Body::SecretBar(digest) => {
+            state.barred.insert(digest);
+            Ok(ReplyBody::Done)
+        }
         Body::ClusterInit(init) => {
             state.members.init(*init, now)?;
             Ok(ReplyBody::Done)

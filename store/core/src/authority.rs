@@ -30,6 +30,7 @@ use crate::{
     member::Role,
     reply::{Cause, Refusal},
     token::Tokens,
+    version,
 };
 
 /// A CA. The first one is stored only when its replacement is requested.
@@ -183,6 +184,9 @@ impl State {
         });
         // Tokens pin the old CA, so no node could join with them. Someone with its key may have created some.
         self.tokens = Tokens::default();
+        if version::bars_secrets(self.version) {
+            self.barred.await_digest();
+        }
         Ok(())
     }
 

@@ -126,6 +126,8 @@ pub enum Body {
     AuthorityTaken(AuthorityTaken),
     /// Retires the CA of this generation.
     AuthorityRetire(u64),
+    /// Stores the digest of a cluster secret that admits no replica any more.
+    SecretBar(Bytes),
     /// Initializes the cluster. Always its first command.
     ClusterInit(Box<ClusterInit>),
     /// Raises the cluster version.

@@ -39,6 +39,7 @@ pub mod apply;
 pub mod audit;
 mod author;
 pub mod authority;
+mod barred;
 mod clock;
 pub mod command;
 mod commit;

@@ -8,7 +8,7 @@
 //! 1. Revisions that the old cluster may have created after the backup are not reused: the new cluster skips
 //!    [`RESTORE_REVISION_GAP`] revisions.
 //! 2. Everything up to the new revision is compacted, so that watches of the old cluster start over with a
-//!    snapshot.
+//!    snapshot. The older versions stay, for the last good states of services.
 //! 3. The lineage, to which secrets are bound, does not change.
 
 use std::sync::Arc;
@@ -17,7 +17,8 @@ use bytes::Bytes;
 use holdfast_proto::{NodeId, NodeName, Timestamp};
 
 use crate::{
-    State, authority::Authorities, member::ClusterInfo, recover::Survivor, session::Sessions,
+    COMMANDS_VERSION, State, authority::Authorities, member::ClusterInfo, recover::Survivor,
+    session::Sessions,
 };
 
 /// Number of skipped revisions. The old cluster may have continued after the backup; at 10,000 writes per
@@ -46,9 +47,33 @@ impl State {
         NodeId(self.members.next.max(newest + 1).max(1))
     }
 
+    /// The revision with which a restore has begun this cluster, unless it was compacted since.
+    pub fn restored_at(&self) -> Option<u64> {
+        // A restore gives the cluster a new id, skips revisions, and compacts up to the skip. A recovery only skips.
+        let cluster = self.cluster()?;
+        let skip = self.folder_versions.last_skip(self.compacted)?;
+        (cluster.id != cluster.lineage && skip.revision == self.compacted).then_some(skip.revision)
+    }
+
+    /// This state for reads of revisions that its backup has had. Those that the old cluster has added later read like the
+    /// last one in the backup, so the caller must know its revision from the backup.
+    #[must_use]
+    pub fn across_restore(mut self) -> Self {
+        if self.restored_at().is_some() {
+            self.compacted = 0;
+        }
+        self
+    }
+
     /// Converts to the initial state of a restored cluster. `None`: this is not the state of a cluster.
     pub fn restored(mut self, cluster: RestoredCluster) -> Option<Self> {
         let id = self.restored_member_id();
+        if self.restored_at().is_none() {
+            // A compaction has left no trace in the histories of keys, and `compacted` is about to change.
+            self.policies.raise_floor(b"", self.compacted);
+        }
+        // First, because the new version may depend on the old CAs.
+        self.advance_version(COMMANDS_VERSION);
         let old = self.members.cluster.take()?;
         self.members.cluster = Some(ClusterInfo {
             id: cluster.cluster_id,

@@ -17,6 +17,7 @@ use crate::{
     access::{IdentityInfo, Role as AccessRole},
     audit::Anchor,
     authority::Authority,
+    barred::BarredSecrets,
     clock::TimeJump,
     command::CommandError,
     entry::{KeyEntry, VersionMeta},
@@ -131,6 +132,7 @@ impl State {
                 })
             }))
             .chain(self.authorities().map(|one| Row::Authority(one.to_row())))
+            .chain(self.barred.to_row().map(Row::BarredSecrets))
             .chain(
                 self.tokens
                     .all
@@ -291,6 +293,7 @@ impl State {
                 self.fleet.restore(identity, reported);
             }
             Row::Authority(row) => self.authorities.set(Authority::from_row(&row)),
+            Row::BarredSecrets(row) => self.barred = BarredSecrets::from_row(&row),
             Row::AuditAnchor(row) => {
                 let anchor = row.anchor.ok_or(damaged("audit anchor", "it is empty"))?;
                 let (member, sequence, hash) = parse_anchor(&anchor)?;

@@ -12,6 +12,7 @@ use crate::{
     audit::{Anchor, Anchors},
     author::Authors,
     authority::Authorities,
+    barred::BarredSecrets,
     clock::Clock,
     entry::Entry,
     fleet::Fleet,
@@ -51,6 +52,7 @@ pub struct State {
     pub(crate) sessions: Sessions,
     pub(crate) members: Members,
     pub(crate) authorities: Authorities,
+    pub(crate) barred: BarredSecrets,
     pub(crate) tokens: Tokens,
     pub(crate) anchors: Anchors,
     pub(crate) keyring: Keyring,
@@ -84,6 +86,7 @@ impl State {
             sessions: Sessions::default(),
             members: Members::default(),
             authorities: Authorities::default(),
+            barred: BarredSecrets::default(),
             tokens: Tokens::default(),
             anchors: Anchors::default(),
             keyring: Keyring::default(),
@@ -166,6 +169,9 @@ impl State {
         for skip in self.folder_versions.skips() {
             let row = RowBuffer::new(b'#').number(skip.revision);
             sum.add(row.number(skip.version).number(skip.at_ms).finish());
+        }
+        if let Some(barred) = self.barred.hash() {
+            sum.add(barred);
         }
         sum.join(self.keys.hash)
             .join(self.policies.hash)

@@ -45,6 +45,9 @@ impl State {
 
     /// Raises the version, and converts what has another meaning in it.
     pub(crate) fn advance_version(&mut self, version: u32) {
+        if bars_secrets(version) && !bars_secrets(self.version) && self.has_replaced_ca() {
+            self.barred.await_digest();
+        }
         self.version = self.version.max(version);
         if rules_name_keys(self.version) {
             self.access.let_rules_name_keys();
@@ -76,5 +79,10 @@ pub(crate) fn has_waiting_machines(version: u32) -> bool {
 
 /// Whether an allowing rule for `shop` leaves out `shopping/`, and a final `*` in a rule means any continuation.
 pub(crate) fn rules_name_keys(version: u32) -> bool {
+    version >= 5
+}
+
+/// Whether a replacement of the CA bars only the cluster secret that is in use, and not every one.
+pub(crate) fn bars_secrets(version: u32) -> bool {
     version >= 5
 }

@@ -2,7 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-/// Why data on disk could not be opened. Nothing was changed. Each message names the file and what to do.
+/// Why data on disk could not be opened. Nothing was changed. Each message names the file. The caller knows how
+/// [damage](Self::Damaged) is repaired.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum OpenError {
@@ -17,7 +18,7 @@ pub enum OpenError {
         source: std::io::Error,
     },
     /// The folder holds other files.
-    #[error("{path} does not hold {expected} of Holdfast; use an empty folder")]
+    #[error("{path} does not hold {expected} of Holdfast; move the other files out of it")]
     Foreign {
         /// The folder.
         path: PathBuf,
@@ -38,14 +39,12 @@ pub enum OpenError {
         supported: u32,
     },
     /// A checksum does not match, or a part is missing.
-    #[error("{path} is damaged ({why}); {advice}")]
+    #[error("{path} is damaged ({why})")]
     Damaged {
         /// The file or folder.
         path: PathBuf,
         /// What is wrong.
         why: String,
-        /// What to do.
-        advice: &'static str,
     },
     /// Another process uses the folder.
     #[error("{path} is in use by another process; stop it, or use another folder")]
@@ -53,27 +52,7 @@ pub enum OpenError {
         /// The folder.
         path: PathBuf,
     },
-    /// Entries between the newest valid snapshot and the log are missing.
-    #[error(
-        "{path}: the log begins at entry {first}, and {}; {REJOIN}",
-        match .snapshot {
-            Some(snapshot) => format!("the newest valid snapshot ends at {snapshot}"),
-            None => "there is no valid snapshot".to_owned(),
-        }
-    )]
-    Gap {
-        /// The data folder.
-        path: PathBuf,
-        /// Last entry in the snapshot; `None` if there is none.
-        snapshot: Option<u64>,
-        /// First entry of the log.
-        first: u64,
-    },
 }
-
-/// Advice for a node whose data cannot be used.
-pub(crate) const REJOIN: &str = "keep a copy of the folder, remove this node with `kvctl member \
-                                 remove` and join it anew; if it is the only node, restore a backup";
 
 impl OpenError {
     pub(crate) fn io(path: &Path, action: &'static str, source: std::io::Error) -> Self {
@@ -88,7 +67,6 @@ impl OpenError {
         Self::Damaged {
             path: path.to_owned(),
             why: why.into(),
-            advice: REJOIN,
         }
     }
 }

@@ -14,6 +14,8 @@
 //! 3. Every row is checked when it is read. Damaged data is reported and never used.
 //! 4. A snapshot with its final name is complete. Unfinished ones are removed at the next start.
 //! 5. Every folder has a marker with its kind and format. Newer formats are refused by name.
+//! 6. A log that has lost its end is noticed, if the folder proves that it once had more.
+//! 7. A lack of space or of file descriptors delays or refuses writes, and ends nothing.
 //!
 //! `docs/internals/formats/disk.md` describes the files byte by byte.
 //!
@@ -37,7 +39,7 @@ mod testing;
 pub use error::OpenError;
 pub use history::{HistoryError, HistoryStatus};
 pub use log::{
-    Admission, FlushCallback, Log, LogEntry, LogError, LogOptions, LogPosition, LogState,
+    Admission, FlushCallback, Log, LogEntry, LogError, LogOptions, LogPosition, LogState, reserve,
 };
 pub use loss_record::LossRecord;
 pub use restore::{Contents, Restored, check, restore};

@@ -4,7 +4,7 @@
 //! 1. An entry is readable when [`Log::append`] returns, and acknowledged only after an `fdatasync`.
 //! 2. One flush is in flight at a time. Everything that is appended meanwhile shares the next one.
 //! 3. The first failed write or sync ends the log: what is on disk is then unknown, so nothing is
-//!    acknowledged after it.
+//!    acknowledged after it. A lack of space or of file descriptors is no such failure.
 //! 4. Every [`FlushCallback`] is called exactly once.
 //!
 //! | module | contains |
@@ -14,10 +14,12 @@
 //! | `segment`, `preallocation` | the files |
 //! | `writer` | the thread that writes and syncs |
 //! | `recovery` | opening what an earlier process left |
+//! | `end` | the proof of how far the log once reached |
 //! | `disk_space` | admits entries only if they fit on the disk |
 
 mod buffer;
 mod disk_space;
+mod end;
 mod entries;
 mod preallocation;
 mod record;
@@ -41,12 +43,13 @@ use std::{
 
 use bytes::Bytes;
 
-pub use self::state::LogState;
 use self::{
     disk_space::DiskSpace,
+    end::EndFile,
     record::{ENTRY_OVERHEAD_BYTES, Record},
     writer::{Shared, WriterThread},
 };
+pub use self::{disk_space::reserve, state::LogState};
 use crate::{
     error::OpenError,
     marker::{self, Kind},
@@ -179,16 +182,24 @@ pub struct Log {
 }
 
 impl Log {
-    /// Opens or creates the log in `DIR/log`. An unfinished write at its end, which was never
-    /// acknowledged, is removed. Any other damage is an error.
-    pub fn open(dir: &Path, options: LogOptions) -> Result<Self, OpenError> {
-        let disk_space = DiskSpace::new(dir, options.reserve_bytes);
-        let dir = dir.join("log");
+    /// Opens or creates the log in `DATA/log`. An unfinished write at its end, which was never
+    /// acknowledged, is removed. If the log has lost its end, a [`LossRecord`](crate::LossRecord) says so first. Any other
+    /// damage is an error.
+    pub fn open(data: &Path, options: LogOptions) -> Result<Self, OpenError> {
+        let disk_space = DiskSpace::new(data, options.reserve_bytes);
+        let dir = data.join("log");
         marker::ensure(&dir, Kind::Log)?;
         let lock = marker::lock(&dir)?;
-        let (log, file) = recovery::recover(&dir, &options)?;
+        let found = recovery::read_log(&dir, &options)?;
+        let earlier = end::record_loss(data, &found.log, &disk_space)?;
+        let (mut log, file) = found.clean_up(&dir)?;
+        // Otherwise the node could vote twice in one term.
+        if let Some(vote) = earlier.and_then(|earlier| earlier.vote) {
+            let appended = log.append(vec![Record::Vote(vote)]);
+            appended.map_err(|why| OpenError::damaged(&dir, why))?;
+        }
         let shared = Arc::new(Shared::new(dir, disk_space, log));
-        let writer = writer::spawn(&shared, file, lock)
+        let writer = writer::spawn(&shared, file, EndFile::open(data), lock)
             .map_err(|error| OpenError::io(&shared.dir, "written", error))?;
         Ok(Self {
             shared,
@@ -218,7 +229,7 @@ impl Log {
     }
 
     /// Admits an entry of `bytes` that is about to be proposed, or says why it does not fit on the disk. An append
-    /// that does not fit would end the log.
+    /// that does not fit would stall the log.
     pub fn admit(&self, bytes: usize) -> Result<Admission, LogError> {
         let bytes = (bytes + ENTRY_OVERHEAD_BYTES) as u64;
         self.shared.disk_space.admit(bytes)?;
@@ -288,6 +299,11 @@ impl Log {
     /// Size of the log on disk, bytes, without preallocated space.
     pub fn bytes(&self) -> u64 {
         self.shared.queue().log.bytes()
+    }
+
+    /// Lets a write fail that waits for space, now or later, because the node stops.
+    pub fn stop_waiting(&self) {
+        self.shared.stop_waiting();
     }
 
     /// Why the log failed, if it did.

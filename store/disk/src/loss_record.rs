@@ -7,7 +7,7 @@ use crate::{error::OpenError, log::LogPosition, marker};
 /// The last loss of acknowledged entries. It stays true after their repair, so it is never removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LossRecord {
-    /// A log with this committed entry contains everything that was lost.
+    /// A log with this entry contains everything that was lost.
     pub required: LogPosition,
     /// When the node learned of the loss, milliseconds since 1970.
     pub noticed_at_ms: u64,
@@ -17,8 +17,8 @@ impl LossRecord {
     /// Reads the record in a node's data folder, if there is one.
     pub fn read(dir: &Path) -> Result<Option<Self>, OpenError> {
         let path = dir.join(FILE);
-        let line = match fs::read_to_string(&path) {
-            Ok(line) => line,
+        let line = match fs::read(&path) {
+            Ok(line) => String::from_utf8_lossy(&line).into_owned(),
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(OpenError::io(&path, "read", error)),
         };
@@ -41,12 +41,16 @@ impl LossRecord {
                 found: found.try_into().unwrap_or(u32::MAX),
                 supported: 1,
             }),
-            _ => Err(OpenError::Damaged {
-                path,
-                why: "it is not a record of lost entries".to_owned(),
-                advice: "delete it while the other nodes have a leader",
-            }),
+            _ => Err(OpenError::damaged(
+                &path,
+                "it is not a record of lost entries",
+            )),
         }
+    }
+
+    /// Whether a log that ends with `last` lacks the entry `required`. The record does not keep the leader's id.
+    pub(crate) fn exceeds(required: LogPosition, last: Option<LogPosition>) -> bool {
+        last.is_none_or(|last| (last.term, last.index) < (required.term, required.index))
     }
 
     /// Replaces the record. Synced when it returns.

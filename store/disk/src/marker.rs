@@ -1,8 +1,8 @@
 //! The file `FORMAT` in each folder: one line, `holdfast KIND VERSION`.
 //!
-//! A folder without it is accepted only if it is empty.
+//! If it is missing or damaged, it is written again, unless the folder has files of another kind.
 
-use std::{fs, path::Path};
+use std::{fs, io, path::Path};
 
 use crate::error::OpenError;
 
@@ -23,6 +23,16 @@ impl Kind {
         }
     }
 
+    /// Whether a folder of this kind can have an entry of this name.
+    fn has(self, name: &str) -> bool {
+        let is_own = match self {
+            Self::Log => name.ends_with(".wal") || name == "LOCK",
+            Self::Snapshots => name.ends_with(".archive") || name.ends_with(".damaged"),
+            Self::History => name.starts_with("rows-") || name == "CONDITION",
+        };
+        is_own || name == FILE || name.ends_with(".new")
+    }
+
     fn title(self) -> &'static str {
         match self {
             Self::Log => "a raft log",
@@ -40,49 +50,45 @@ const FILE: &str = "FORMAT";
 pub(crate) fn ensure(dir: &Path, kind: Kind) -> Result<(), OpenError> {
     fs::create_dir_all(dir).map_err(|error| OpenError::io(dir, "created", error))?;
     let path = dir.join(FILE);
-    match fs::read_to_string(&path) {
-        Ok(line) => check(dir, &path, kind, &line),
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-            let foreign = fs::read_dir(dir)
-                .map_err(|error| OpenError::io(dir, "read", error))?
-                .flatten()
-                .any(|entry| entry.file_name() != TEMPORARY);
-            if foreign {
-                return Err(OpenError::Foreign {
-                    path: dir.to_owned(),
-                    expected: kind.title(),
-                });
-            }
-            let line = format!("holdfast {} {VERSION}", kind.name());
-            write_line(dir, FILE, &line).map_err(|error| OpenError::io(&path, "written", error))
-        }
-        Err(error) => Err(OpenError::io(&path, "read", error)),
-    }
-}
-
-const TEMPORARY: &str = "FORMAT.new";
-
-/// Replaces a file of one line, atomically and durably.
-pub(crate) fn write_line(dir: &Path, name: &str, line: &str) -> std::io::Result<()> {
-    holdfast_os::replace_file(dir.join(name), format!("{line}\n").as_bytes(), 0o666)
-}
-
-fn check(dir: &Path, path: &Path, kind: Kind, line: &str) -> Result<(), OpenError> {
-    let mut words = line.split_whitespace();
-    let ours = words.next() == Some("holdfast") && words.next() == Some(kind.name());
-    let version = words.next().and_then(|word| word.parse::<u32>().ok());
-    match version {
-        Some(found) if ours && found > VERSION => Err(OpenError::Newer {
-            path: path.to_owned(),
+    let line = match fs::read(&path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+        read => read.map_err(|error| OpenError::io(&path, "read", error))?,
+    };
+    let foreign = || OpenError::Foreign {
+        path: dir.to_owned(),
+        expected: kind.title(),
+    };
+    match parse(&String::from_utf8_lossy(&line)) {
+        Some((name, _)) if name != kind.name() => Err(foreign()),
+        Some((_, found)) if found > VERSION => Err(OpenError::Newer {
+            path,
             found,
             supported: VERSION,
         }),
-        Some(_) if ours => Ok(()),
-        _ => Err(OpenError::Foreign {
-            path: dir.to_owned(),
-            expected: kind.title(),
-        }),
+        Some(_) => Ok(()),
+        None => {
+            let entries = fs::read_dir(dir).map_err(|error| OpenError::io(dir, "read", error))?;
+            let mut names = entries.flatten().map(|entry| entry.file_name());
+            if !names.all(|name| kind.has(&name.to_string_lossy())) {
+                return Err(foreign());
+            }
+            let line = format!("holdfast {} {VERSION}", kind.name());
+            let reserve = crate::reserve(dir.parent().unwrap_or(dir));
+            let written = reserve.spend(|| write_line(dir, FILE, &line));
+            written.map_err(|error| OpenError::io(&path, "written", error))
+        }
     }
+}
+
+/// Replaces a file of one line, atomically and durably.
+pub(crate) fn write_line(dir: &Path, name: &str, line: &str) -> io::Result<()> {
+    holdfast_os::replace_file(dir.join(name), format!("{line}\n").as_bytes(), 0o666)
+}
+
+/// The kind and the format in a marker.
+fn parse(line: &str) -> Option<(&str, u32)> {
+    let mut words = line.strip_prefix("holdfast ")?.split_whitespace();
+    Some((words.next()?, words.next()?.parse().ok()?))
 }
 
 /// Locks `dir` against other processes until the lock is dropped.

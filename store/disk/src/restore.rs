@@ -81,7 +81,7 @@ pub fn restore<E: From<SnapshotError>>(
         history_rows += 1;
     }
     writer.finish().map_err(failed)?;
-    let file = snapshots.publish(temporary, snapshot.index)?;
+    let file = snapshots.publish(&temporary, snapshot.index)?;
     Ok(Restored {
         path: file.path,
         index: snapshot.index,

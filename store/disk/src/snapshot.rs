@@ -157,16 +157,18 @@ impl Snapshots {
         })
     }
 
-    /// Syncs a file and gives it its final name.
+    /// Syncs a file and gives it its final name. After an error, the call can be repeated.
     pub(crate) fn publish(
         &self,
-        temporary: Temporary,
+        temporary: &Temporary,
         index: u64,
     ) -> Result<SnapshotFile, SnapshotError> {
         let path = self.dir.join(format!("{index:020}{SUFFIX}"));
         let publish = || {
             temporary.file.sync_all()?;
-            fs::rename(&temporary.path, &path)?;
+            if fs::exists(&temporary.path)? {
+                fs::rename(&temporary.path, &path)?;
+            }
             holdfast_os::sync_folder(&self.dir)?;
             Ok(fs::metadata(&path)?.len())
         };

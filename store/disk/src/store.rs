@@ -18,10 +18,12 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
+    time::Duration,
 };
 
 use bytes::Bytes;
 use holdfast_core::{State, StateHash, ValueLocation, VersionId};
+use holdfast_os::reserve::is_shortage;
 use holdfast_proto::{Value, log::v1::SnapshotMeta};
 use parking_lot::{Mutex, RwLock};
 use prost::Message as _;
@@ -40,7 +42,8 @@ use crate::{
         EngineError, HistoryEngine, HistoryError, HistoryStatus, folder::HistoryFolder,
         sled::SledHistory, writer::HistoryWriter,
     },
-    log::LogState,
+    log::{LogPosition, LogState},
+    loss_record::LossRecord,
     snapshot::{IncomingSnapshot, SnapshotError, SnapshotFile, Snapshots},
 };
 
@@ -52,12 +55,26 @@ pub(crate) type OpenHistory =
 #[derive(Clone)]
 pub struct StoreOptions {
     pub(crate) open_history: OpenHistory,
+    /// The last index of a log that has all entries from the first one on, so that it can replace a damaged snapshot.
+    pub(crate) whole_log_until: Option<u64>,
+}
+
+impl StoreOptions {
+    /// For the store beside a log in this state.
+    pub fn beside(log: &LogState) -> Self {
+        let last = log.last.filter(|_| log.purged.is_none());
+        Self {
+            whole_log_until: last.map(|last| last.index),
+            ..Self::default()
+        }
+    }
 }
 
 impl Default for StoreOptions {
     fn default() -> Self {
         Self {
             open_history: Arc::new(|dir| Ok(Box::new(SledHistory::open(dir)?))),
+            whole_log_until: None,
         }
     }
 }
@@ -72,24 +89,52 @@ pub struct Recovered {
 }
 
 impl Recovered {
+    /// Reads what [`Store::open`] would find in `dir`, without the version history. Blocks.
+    pub fn read(dir: &Path, options: &StoreOptions) -> Result<Self, OpenError> {
+        let newest = open::newest(&Snapshots::open(dir)?, options)?;
+        Ok(Self::of(newest.as_ref().map(|(_, loaded)| loaded)))
+    }
+
+    fn of(snapshot: Option<&open::Loaded>) -> Self {
+        Self {
+            meta: snapshot.map(|loaded| loaded.meta.clone()),
+            snapshot_index: snapshot.map_or(0, |loaded| loaded.index),
+        }
+    }
+
     /// Checks that there is no gap between snapshot and log. One arises when an older snapshot replaces
     /// a damaged one, or when a snapshot was deleted.
     pub fn check(&self, dir: &Path, log: &LogState) -> Result<(), OpenError> {
+        let snapshot = self.last(dir)?.map(|last| last.index);
+        let Some(purged) = log.purged.filter(|purged| snapshot < Some(purged.index)) else {
+            return Ok(());
+        };
+        let before = match snapshot {
+            Some(snapshot) => format!("the newest valid snapshot ends at {snapshot}"),
+            None => "there is no valid snapshot".to_owned(),
+        };
+        let why = format!("the log begins at entry {}, and {before}", purged.index + 1);
+        Err(OpenError::damaged(dir, why))
+    }
+
+    /// Whether the node has lost entries that it has acknowledged, and has not got them back yet.
+    pub fn lacks_entries(&self, dir: &Path, log: &LogState) -> Result<bool, OpenError> {
+        let last = log.last.max(self.last(dir)?);
+        Ok(LossRecord::read(dir)?.is_some_and(|loss| LossRecord::exceeds(loss.required, last)))
+    }
+
+    /// The last entry in the snapshot.
+    fn last(&self, dir: &Path) -> Result<Option<LogPosition>, OpenError> {
         let meta = self.meta.clone().map(SnapshotMeta::decode);
         let meta = meta.transpose().map_err(|error| {
             OpenError::damaged(dir, format!("the description of its snapshot: {error}"))
         })?;
-        let snapshot = meta.and_then(|meta| meta.last_applied).map(|id| id.index);
-        match log.purged {
-            Some(purged) if snapshot.is_none_or(|snapshot| snapshot < purged.index) => {
-                Err(OpenError::Gap {
-                    path: dir.to_owned(),
-                    snapshot,
-                    first: purged.index + 1,
-                })
-            }
-            _ => Ok(()),
-        }
+        let last = meta.and_then(|meta| meta.last_applied);
+        Ok(last.map(|id| LogPosition {
+            term: id.term,
+            node: 0,
+            index: id.index,
+        }))
     }
 }
 
@@ -228,18 +273,26 @@ impl Store {
     }
 
     /// Replaces state and history by a received snapshot, and returns its description by consensus. The
-    /// snapshot is checked first; an error leaves everything unchanged. Blocks.
+    /// snapshot is checked first; an error leaves everything unchanged. Blocks, also while space or file descriptors are lacking.
     pub fn install(&self, incoming: IncomingSnapshot) -> Result<Bytes, SnapshotError> {
-        let loaded = open::load(incoming.temporary.path())?;
-        let file = self.0.snapshots.publish(incoming.temporary, loaded.index)?;
+        let Inner {
+            snapshots,
+            history,
+            options,
+            ..
+        } = &*self.0;
+        let loaded = self.when_possible(|| open::load(incoming.temporary.path()))?;
+        let file = self.when_possible(|| snapshots.publish(&incoming.temporary, loaded.index))?;
         let mut folder = self.0.folder.lock();
-        open::replace_history(
-            &mut folder,
-            &self.0.history,
-            &self.0.options,
-            &file.path,
-            loaded.history_rows,
-        )?;
+        self.when_possible(|| {
+            open::replace_history(
+                &mut folder,
+                history,
+                options,
+                &file.path,
+                loaded.history_rows,
+            )
+        })?;
         let revision = loaded.state.revision();
         *self.0.state.write() = Applied {
             hashes: StateHashes::starting_at(loaded.index, loaded.state.hash()),
@@ -249,6 +302,23 @@ impl Store {
         *self.0.newest.write() = Some(file);
         self.0.watchers.notify_all(revision);
         Ok(loaded.meta)
+    }
+
+    /// Repeats a step while space or file descriptors are lacking, because consensus would stop the node for its error.
+    fn when_possible<T>(
+        &self,
+        mut step: impl FnMut() -> Result<T, SnapshotError>,
+    ) -> Result<T, SnapshotError> {
+        loop {
+            match step() {
+                Err(SnapshotError::Io { source, .. }) if is_shortage(&source) => {}
+                outcome => return outcome,
+            }
+            if self.0.cancels_snapshots.load(Ordering::Relaxed) {
+                return Err(SnapshotError::Cancelled);
+            }
+            std::thread::sleep(SHORTAGE_POLL_INTERVAL);
+        }
     }
 
     /// Makes every [`SnapshotJob`] fail soon, also those that have begun.
@@ -284,3 +354,5 @@ impl std::fmt::Debug for Store {
             .finish_non_exhaustive()
     }
 }
+
+const SHORTAGE_POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -3,6 +3,7 @@
 //! | item | use |
 //! |---|---|
 //! | [`replace_file`], [`Replacement`] | replace a file, so that a crash leaves the old or the new content |
+//! | [`reserve`] | keep disk space for writes that must not fail |
 //! | [`guarded_fs`] | open paths as root that another user may have redirected |
 //! | [`Directory`] | change the entries of an open directory without following links |
 //! | [`FolderWatcher`] | learn of changes in folders, and which files are still being written |
@@ -44,6 +45,7 @@ mod platform;
 #[cfg(any(target_os = "linux", windows))]
 mod process_group;
 mod replacement;
+pub mod reserve;
 #[cfg(target_os = "linux")]
 pub mod systemctl;
 pub mod windows_names;

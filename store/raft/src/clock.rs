@@ -33,7 +33,12 @@ impl Default for Clock {
 impl Clock {
     /// The clocks of most voters agree with this one.
     pub fn trust(&self) {
-        self.trust.lock().confirm(self.wall_ms(), Instant::now());
+        self.follow(self.wall_ms());
+    }
+
+    /// The clocks of most voters show this time, whatever this one shows.
+    pub fn follow(&self, time_ms: u64) {
+        self.trust.lock().confirm(time_ms, Instant::now());
     }
 
     /// They do not agree, or this is not known.
@@ -63,7 +68,7 @@ impl Clock {
 /// What the wall clock is compared with.
 #[derive(Debug, Default)]
 struct Trust {
-    /// The wall clock when it was last confirmed; `None` if it is not trusted.
+    /// The time of most voters when it was last confirmed; `None` if they do not agree.
     confirmed: Option<Anchor>,
     /// Cluster time while the wall clock is not trusted.
     cluster: Option<Anchor>,

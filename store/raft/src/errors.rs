@@ -1,7 +1,11 @@
 //! One error type for each operation of a replica. Each variant says whether the operation took effect.
 
-use std::time::Duration;
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
+use holdfast_disk::OpenError;
 use holdfast_proto::NodeId;
 
 /// Why a replica did not start.
@@ -11,14 +15,13 @@ pub enum StartError {
     /// The files could not be opened. The source names the file and what to do.
     #[error("the replica's files could not be opened")]
     Open(#[source] Box<dyn std::error::Error + Send + Sync>),
-    /// The node has joined a cluster, but its log is missing.
-    #[error(
-        "the log of node {id} is missing, so it must not vote again under this id; remove the member and \
-         join it anew"
-    )]
-    Wiped {
-        /// The node.
-        id: NodeId,
+    /// A file is damaged or missing, and cannot be rebuilt.
+    #[error("{path} is damaged ({why})")]
+    Damaged {
+        /// The file or folder.
+        path: PathBuf,
+        /// What is wrong.
+        why: String,
     },
     /// The values of [`Timing`](crate::Timing) do not fit together.
     #[error("invalid timing: {0}")]
@@ -26,6 +29,25 @@ pub enum StartError {
     /// Consensus did not start.
     #[error("consensus did not start: {0}")]
     Consensus(String),
+}
+
+impl StartError {
+    /// The node has joined a cluster, but its log in `dir` is missing.
+    pub(crate) fn wiped(dir: &Path) -> Self {
+        Self::Damaged {
+            path: dir.to_owned(),
+            why: "its log is missing, so the node could vote twice in one term".to_owned(),
+        }
+    }
+}
+
+impl From<OpenError> for StartError {
+    fn from(error: OpenError) -> Self {
+        match error {
+            OpenError::Damaged { path, why } => Self::Damaged { path, why },
+            other => Self::Open(Box::new(other)),
+        }
+    }
 }
 
 /// Why a cluster was not created.

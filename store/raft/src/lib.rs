@@ -45,6 +45,7 @@ mod errors;
 mod failure_detector;
 #[cfg(debug_assertions)]
 mod faults;
+mod files;
 mod forward;
 mod heartbeat;
 mod leadership;
@@ -77,6 +78,7 @@ pub use cooperative_yield::cooperative_yield;
 pub use errors::{
     BarrierError, ChangeError, InitializeError, ProposeError, SnapshotError, StartError,
 };
+pub use files::examine;
 pub use options::{Dial, DialError, PeerNode, Purpose, ReplicaOptions, Timing};
 pub use progress::StateChanges;
 pub use propose::Applied;

@@ -2,7 +2,6 @@
 
 use std::{
     collections::BTreeMap,
-    path::PathBuf,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -11,7 +10,7 @@ use std::{
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use holdfast_disk::{Log, LogOptions, Store, StoreOptions};
+use holdfast_disk::{Log, Store};
 use holdfast_proto::{
     NodeId,
     limits::MESSAGE_BYTES,
@@ -32,6 +31,7 @@ use crate::{
     election::Elections,
     errors::{BarrierError, InitializeError, ProposeError, SnapshotError, StartError},
     failure_detector::FailureDetector,
+    files,
     forward::ForwardQueue,
     heartbeat::Heartbeats,
     leadership,
@@ -75,10 +75,8 @@ impl Replica {
     pub fn start(options: ReplicaOptions) -> BoxFuture<'static, Result<Self, StartError>> {
         Box::pin(async move {
             let config = Arc::new(config(&options.timing)?);
-            let (log, store, meta) = open(options.dir.clone(), options.reserve_bytes).await?;
-            if !options.fresh && log.state().vote.is_none() {
-                return Err(StartError::Wiped { id: options.id });
-            }
+            let (log, store, meta) =
+                files::open(options.dir.clone(), options.reserve_bytes, options.fresh).await?;
             let progress = Arc::new(Progress::new(
                 options.snapshot_after_bytes,
                 options.keep_log_bytes,
@@ -88,8 +86,7 @@ impl Replica {
             let replay = LogStore::new(log.clone());
             store.replay_from(Box::new(move |range| replay.commands(range)));
             let channels = Arc::new(Channels::new(options.dial.clone()));
-            let loss = LogLossDetector::open(options.dir.clone(), options.clock.clone())
-                .map_err(|error| StartError::Open(Box::new(error)))?;
+            let loss = LogLossDetector::open(options.dir.clone(), options.clock.clone())?;
             let log_check = Arc::new(LogCheck::new(
                 options.id.0,
                 log.clone(),
@@ -428,6 +425,12 @@ impl Replica {
             .max_encoding_message_size(MESSAGE_BYTES)
     }
 
+    /// Cancels snapshots and ends all waiting for the disk's space, because the node stops.
+    pub fn cancel_disk_work(&self) {
+        self.0.store.cancel_snapshots();
+        self.0.log.stop_waiting();
+    }
+
     /// Leaves consensus and closes the files cleanly. Pending proposals end as *unknown*.
     pub fn shutdown(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
@@ -436,6 +439,7 @@ impl Replica {
                 &self.0.failure,
                 "the replica was shut down",
             );
+            self.0.log.stop_waiting();
             // An error means that the task was cancelled, which is fine.
             drop(self.0.raft.shutdown().await);
             let mut tasks = std::mem::take(&mut *self.0.tasks.lock());
@@ -448,27 +452,6 @@ impl Replica {
     pub(crate) fn raft(&self) -> &Raft {
         &self.0.raft
     }
-}
-
-/// Also returns the description in the newest snapshot.
-pub(crate) async fn open(
-    dir: PathBuf,
-    reserve_bytes: u64,
-) -> Result<(Log, Store, Option<Bytes>), StartError> {
-    let log_options = LogOptions {
-        reserve_bytes,
-        ..LogOptions::default()
-    };
-    let opened = spawn_blocking(move || {
-        let log = Log::open(&dir, log_options)?;
-        let (store, recovered) = Store::open(&dir, StoreOptions::default())?;
-        recovered.check(&dir, &log.state())?;
-        Ok::<_, holdfast_disk::OpenError>((log, store, recovered))
-    })
-    .await
-    .map_err(|error| StartError::Open(Box::new(error)))?;
-    let (log, store, recovered) = opened.map_err(|error| StartError::Open(Box::new(error)))?;
-    Ok((log, store, recovered.meta))
 }
 
 /// The leader, unless it is this node or may have another history.

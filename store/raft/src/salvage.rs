@@ -7,17 +7,17 @@ use std::{io, path::Path, sync::Arc};
 use futures::future::BoxFuture;
 use futures::stream;
 use holdfast_core::State;
-use holdfast_disk::{SnapshotJob, Store};
+use holdfast_disk::{LossRecord, SnapshotJob, Store};
 use holdfast_proto::NodeId;
 use openraft::storage::RaftStateMachine as _;
 
 use crate::{
     barrier::is_quorum,
     errors::StartError,
+    files::open,
     log::LogStore,
     progress::Progress,
     record::vote_from_wire,
-    replica::open,
     snapshot::until_rebuilt,
     state_machine::StateMachine,
     types::{LogId, Membership, term_of},
@@ -30,16 +30,17 @@ pub struct Salvaged {
     last: Option<LogId>,
     members: Membership,
     term: u64,
+    loss: Option<LossRecord>,
 }
 
 impl Salvaged {
     /// Applies the log in `dir` to its snapshot. The folder must be a copy: its replica cannot start afterwards.
-    pub fn open(dir: &Path, id: NodeId) -> BoxFuture<'_, Result<Self, StartError>> {
+    pub fn open(dir: &Path) -> BoxFuture<'_, Result<Self, StartError>> {
         Box::pin(async move {
             let failed = |error: io::Error| StartError::Open(Box::new(error));
-            let (log, store, meta) = open(dir.to_owned(), 0).await?;
+            let (log, store, meta) = open(dir.to_owned(), 0, false).await?;
             let state = log.state();
-            let vote = state.vote.ok_or(StartError::Wiped { id })?;
+            let vote = state.vote.ok_or_else(|| StartError::wiped(dir))?;
             let vote = prost::Message::decode(vote).map_err(|error| failed(error.into()))?;
             let vote = vote_from_wire(Some(vote)).map_err(|error| failed(error.into()))?;
             let (log, progress) = (LogStore::new(log), Progress::new(u64::MAX, 0));
@@ -52,6 +53,8 @@ impl Salvaged {
                 last: None,
                 members: Membership::default(),
                 term: vote.leader_id.term,
+                // A recovery also ends a damaged record.
+                loss: LossRecord::read(dir).ok().flatten(),
             };
             let (snapshot, _) = this.machine.applied_state().await.map_err(failed)?;
             let next = |index: Option<u64>| index.map_or(0, |index| index + 1);
@@ -77,6 +80,12 @@ impl Salvaged {
     /// Term and index of the last entry. The greater pair belongs to the newer log.
     pub fn last(&self) -> (u64, u64) {
         self.last.map_or((0, 0), |id| (term_of(&id), id.index))
+    }
+
+    /// Whether the replica has lost entries that it had acknowledged.
+    pub fn lacks_entries(&self) -> bool {
+        let required = self.loss.map(|loss| loss.required);
+        required.is_some_and(|required| self.last() < (required.term, required.index))
     }
 
     /// The newest term that the replica knew.

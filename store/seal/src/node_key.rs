@@ -92,7 +92,7 @@ pub enum NodeKeyError {
         expected: Protector,
     },
     /// The file was truncated, extended or changed.
-    #[error("the node key is damaged; restore the file from a copy, or join the node anew")]
+    #[error("the node key is damaged")]
     Damaged,
     /// The secret, passphrase or credential is wrong, or the file was changed.
     #[error(

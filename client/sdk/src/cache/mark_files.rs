@@ -45,13 +45,12 @@ impl Mark {
         if self.files.contains(&file) {
             return Ok(());
         }
-        // A handle with a folder of its own has not created that of the replica.
-        let creates_folder = gate.is_some();
-        let writing = on_disk(client, &file, move |file| {
-            if creates_folder {
-                create_folder_of(file)?;
-            }
-            create(file)
+        let of_replica = client.replica_caches().filter(|_| gate.is_some());
+        let reserve = of_replica.map(|caches| caches.reserve().clone());
+        let writing = on_disk(client, &file, move |file| match reserve {
+            // A handle with a folder of its own has not created that of the replica.
+            Some(reserve) => reserve.spend(|| create_folder_of(file).and_then(|()| create(file))),
+            None => create(file),
         });
         writing.await.map_err(|error| {
             let message = format!(

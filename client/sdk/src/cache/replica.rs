@@ -4,7 +4,8 @@
 //! and TLS certificates, and the held versions of keys with their marks.
 //!
 //! Invariants:
-//! 1. A state of the replica that works is used. No cache can make a handle refuse the replica's history.
+//! 1. A state of the replica that works is used. No cache can make a handle refuse the replica's history, and none that is
+//!    newer than that history is deleted.
 //! 2. Any handle may start from any state of its prefix, but it replaces only the state in its own [slot](name).
 //! 3. The node writes accepted states in the background. A handle waits for the disk only at its start and at a rejection.
 //! 4. The node's folder is locked, so the files need no locks. Every change passes the [`Gate`], which closes with the node.
@@ -28,6 +29,7 @@ use std::{
 };
 
 use futures::future::BoxFuture;
+use holdfast_os::reserve::Reserve;
 use holdfast_seal::SymmetricKey;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
@@ -49,6 +51,8 @@ pub struct ReplicaCaches {
     keys_folder: PathBuf,
     key: SymmetricKey,
     gate: Gate,
+    /// Of the node, for marks.
+    reserve: Reserve,
     slots: Arc<Slots>,
     key_files: Mutex<BTreeMap<String, KeyFile>>,
     marks: AllMarks,
@@ -64,13 +68,14 @@ struct CloseOnDrop(Arc<ReplicaCaches>);
 
 impl ReplicaCaches {
     /// Creates nothing before the first use.
-    pub fn new(folder: &Path, key: SymmetricKey) -> Arc<Self> {
+    pub fn new(folder: &Path, key: SymmetricKey, reserve: Reserve) -> Arc<Self> {
         let gate = Gate::default();
         Arc::new(Self {
             keys_folder: folder.join("keys"),
             slots: Arc::new(Slots::new(folder.join("states"), copy(&key), gate.clone())),
             key,
             gate,
+            reserve,
             key_files: Mutex::default(),
             marks: AllMarks::default(),
             holder_reports: Arc::default(),
@@ -94,6 +99,15 @@ impl ReplicaCaches {
         })
     }
 
+    /// The newest revision of any last good state, or 0. The replica has had that revision.
+    pub async fn newest_revision(&self) -> u64 {
+        let newest = self.slots.blocking(|slots| {
+            let states = slots.names().into_iter().flat_map(|name| slots.read(name));
+            states.map(|state| state.revision()).max()
+        });
+        newest.await.flatten().unwrap_or(0)
+    }
+
     /// Writes the states that still wait, before the node stops.
     pub async fn flush(&self) {
         self.slots.write_all().await;
@@ -105,6 +119,10 @@ impl ReplicaCaches {
 
     pub(crate) fn gate(&self) -> &Gate {
         &self.gate
+    }
+
+    pub(crate) fn reserve(&self) -> &Reserve {
+        &self.reserve
     }
 
     /// The folder of held keys and their marks.

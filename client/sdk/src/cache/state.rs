@@ -6,12 +6,13 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use holdfast_proto::{Key, KeyRange, Revision};
+use holdfast_proto::{Key, KeyRange};
 
 use super::CachedState;
 use crate::{
-    Client, Entry, MirrorView, MirroredSecret, RangeOptions, ReadError, Reason, Report,
-    ReportState, RevealOptions, Subject,
+    Client, Entry, MirrorView, MirroredSecret, ReadError, Reason, Report, ReportState,
+    RevealOptions, Subject,
+    kv::read::Purpose,
     mirror::{MirrorSnapshot, RevealedSecret, SecretSnapshot, Secrets},
 };
 
@@ -88,14 +89,30 @@ impl SavedState {
         revision: u64,
         reason: Option<&str>,
     ) -> Result<Self, ReadError> {
+        Self::read_for(Purpose::Ordinary, client, prefixes, revision, reason).await
+    }
+
+    /// Like [`Self::read`], for a revision that a report in the cluster names. A restore has not ended such a state.
+    pub(super) async fn read_reported(
+        client: &Client,
+        prefixes: &[String],
+        revision: u64,
+        reason: Option<&str>,
+    ) -> Result<Self, ReadError> {
+        Self::read_for(Purpose::ReportedState, client, prefixes, revision, reason).await
+    }
+
+    async fn read_for(
+        purpose: Purpose,
+        client: &Client,
+        prefixes: &[String],
+        revision: u64,
+        reason: Option<&str>,
+    ) -> Result<Self, ReadError> {
         let mut entries = Vec::new();
         for prefix in prefixes {
-            let options = RangeOptions {
-                revision: Revision::new(revision),
-                ..RangeOptions::default()
-            };
-            let page = client.range_all(KeyRange::prefix(prefix), options).await?;
-            entries.extend(page.entries.into_iter().map(Arc::new));
+            let page = client.range_at(KeyRange::prefix(prefix), revision, purpose);
+            entries.extend(page.await?.entries.into_iter().map(Arc::new));
         }
         let view = MirrorView::of(entries, revision..=revision);
         let secrets = match reason {
@@ -120,7 +137,9 @@ impl SavedState {
         let impatient = client.with_timeout(FLEET_TIMEOUT);
         let kept = Self::revisions_kept_elsewhere(&impatient, prefixes.first()?).await;
         let revision = *kept.last().filter(|revision| **revision > known)?;
-        Self::read(client, prefixes, revision, reason).await.ok()
+        Self::read_reported(client, prefixes, revision, reason)
+            .await
+            .ok()
     }
 
     /// The revisions with which instances have kept running, because they rejected a change. Empty without an answer.

@@ -18,6 +18,16 @@ pub struct Pages<'a> {
     /// `None` after the last page.
     rest: Option<KeyRange>,
     options: RangeOptions,
+    purpose: Purpose,
+}
+
+/// What a read of a range asks for, apart from its options.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    Ordinary,
+    WithoutCount,
+    /// The revision comes from a report in the cluster.
+    ReportedState,
 }
 
 impl Client {
@@ -132,7 +142,8 @@ impl Client {
         range: impl Into<KeyRange>,
         options: RangeOptions,
     ) -> Result<Page, ReadError> {
-        self.read_page(range.into(), options, false).await
+        self.read_page(range.into(), options, Purpose::Ordinary)
+            .await
     }
 
     /// Like [`Self::range`], but the node need not count the keys after the page.
@@ -142,17 +153,18 @@ impl Client {
         range: KeyRange,
         options: RangeOptions,
     ) -> Result<Page, ReadError> {
-        self.read_page(range, options, true).await
+        self.read_page(range, options, Purpose::WithoutCount).await
     }
 
     async fn read_page(
         &self,
         range: KeyRange,
         options: RangeOptions,
-        without_count: bool,
+        purpose: Purpose,
     ) -> Result<Page, ReadError> {
         let request = v1::RangeRequest {
-            without_count,
+            without_count: purpose == Purpose::WithoutCount,
+            across_restore: purpose == Purpose::ReportedState,
             without_records: self.hides_records(),
             without_any_records: self.hidden_records == HiddenRecords::All,
             folder: bytes::Bytes::new(),
@@ -219,15 +231,25 @@ impl Client {
         range: impl Into<KeyRange>,
         options: RangeOptions,
     ) -> Result<Page, ReadError> {
-        let mut pages = self.pages(range.into(), options);
-        let mut all = pages.next().await?.expect("a range has a first page");
-        while let Some(part) = pages.next().await? {
-            all.entries.extend(part.entries);
-            all.more = part.more;
-            all.next = part.next;
-            all.age += part.age;
-        }
-        Ok(all)
+        self.pages(range.into(), options).join().await
+    }
+
+    /// Reads all keys of a range at a revision.
+    pub(crate) async fn range_at(
+        &self,
+        range: KeyRange,
+        revision: u64,
+        purpose: Purpose,
+    ) -> Result<Page, ReadError> {
+        let options = RangeOptions {
+            revision: Revision::new(revision),
+            ..RangeOptions::default()
+        };
+        let pages = Pages {
+            purpose,
+            ..self.pages(range, options)
+        };
+        pages.join().await
     }
 
     /// For a range that is too large to keep in memory.
@@ -236,6 +258,7 @@ impl Client {
         Pages {
             client: self,
             rest: Some(range),
+            purpose: Purpose::Ordinary,
             options,
         }
     }
@@ -249,12 +272,23 @@ impl Pages<'_> {
         };
         let page = self
             .client
-            .range(range.clone(), self.options.clone())
+            .read_page(range.clone(), self.options.clone(), self.purpose)
             .await?;
         let next = page.next.as_ref().filter(|_| page.more);
         self.rest = next.map(|next| range.continue_from(next.to_bytes()));
         self.options.revision = Revision::new(page.revision);
         Ok(Some(page))
+    }
+
+    async fn join(mut self) -> Result<Page, ReadError> {
+        let mut all = self.next().await?.expect("a range has a first page");
+        while let Some(part) = self.next().await? {
+            all.entries.extend(part.entries);
+            all.more = part.more;
+            all.next = part.next;
+            all.age += part.age;
+        }
+        Ok(all)
     }
 }
 

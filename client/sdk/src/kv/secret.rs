@@ -85,6 +85,16 @@ pub(crate) enum SecretSize {
     Large,
 }
 
+/// Who wants a secret.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Requester {
+    Caller,
+    /// With `by_local_policy`, a node denies access without asking a quorum.
+    Mirror {
+        by_local_policy: bool,
+    },
+}
+
 impl Client {
     /// Returns the client that stores, generates, reveals and destroys secrets.
     pub fn secrets(&self) -> SecretsClient {

@@ -23,7 +23,8 @@ use tokio::sync::{Notify, oneshot};
 use super::{MirrorSnapshot, MirrorView, Refusal, Refusals, RevealProblem, Shared, rights};
 use crate::{
     Client, Consistency, Entry, MirrorReveal, ReadError, Reason, RevealOptions, Secret,
-    kv::secret::SecretSize, mirror::rate_limit::RateLimit,
+    kv::secret::{Requester, SecretSize},
+    mirror::rate_limit::RateLimit,
 };
 
 /// A revealed secret.
@@ -194,7 +195,12 @@ impl SecretFetcher {
         let secrets = client.secrets();
         let by_local_policy = !has_quorum && client.skips_refused_secrets;
         let revealed = secrets
-            .reveal_sized(&entry.key, options, size, by_local_policy)
+            .reveal_sized(
+                &entry.key,
+                options,
+                size,
+                Requester::Mirror { by_local_policy },
+            )
             .await?;
         if !revealed.entry.is_same_version(&entry) {
             return Err(ReadError::Refused {

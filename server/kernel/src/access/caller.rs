@@ -98,7 +98,7 @@ impl Caller {
     }
 
     /// Whether it is the program that embeds this node.
-    pub(crate) fn is_embedded(&self) -> bool {
+    pub fn is_embedded(&self) -> bool {
         *self.0.author == *EMBEDDED && self.0.certificate.is_none()
     }
 

@@ -45,7 +45,7 @@ macro_rules! bodies {
 bodies! {
     Compact, SetRetention, LeaseGrant, LeaseRevoke, LeaseExpire, TokenCreate,
     MemberAdmit, MemberUpdate, MemberRemove, ClusterInit, ClusterVersion, AuthorityWanted,
-    AuthorityBegin, AuthorityTaken, AuthorityRetire, Tick, TimeCorrect, RoleChange, RoleRemove, GrantChange,
+    AuthorityBegin, AuthorityTaken, AuthorityRetire, SecretBar, Tick, TimeCorrect, RoleChange, RoleRemove, GrantChange,
     IdentityRevoke, IdentityChange, NodeKeySet, RecoverySet, RecoveryVerified, EpochBegin,
     EpochWrap, Rewrap, AuditAnchor, FleetReports, FleetForget
 }

@@ -50,11 +50,13 @@ pub async fn renewed_certificate(
     context.barrier(deadline).await?;
     let member = member_of(context, caller)?;
     let public_key = PublicKey::from_der(&member.public_key).map_err(invalid)?;
-    let certificate = held_by_generation(context, generation)?
+    let authority = held_by_generation(context, generation)?;
+    let certificate = authority
         .sign_node(&member.name, &public_key, &member.address, context.now())
         .map_err(invalid)?;
     Ok(peer::RenewCertificateResponse {
         certificate: Bytes::copy_from_slice(&certificate),
+        ca_certificate: Bytes::copy_from_slice(authority.certificate()),
     })
 }
 

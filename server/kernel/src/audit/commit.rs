@@ -5,6 +5,7 @@ use std::{
     thread::{self, JoinHandle},
 };
 
+use holdfast_os::reserve::Reserve;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -17,21 +18,23 @@ use super::{
 /// A job for the writer thread.
 pub(super) enum Job {
     /// Records an entry and reports whether it is on disk.
-    Record {
-        entry: Entry,
-        done: oneshot::Sender<Result<(), Refused>>,
-    },
+    Record { entry: Entry, done: Done },
+    /// The same, in reserved space if the disk is full.
+    RecordInReserve { entry: Entry, done: Done },
     /// Records an entry if possible.
     Note(Entry),
     /// Continues after an anchored record, and reports whether the log contains it or the notice of its loss.
     ContinueAfter {
         anchor: (u64, Hash),
         confirmed: Option<Head>,
-        done: oneshot::Sender<Result<(), Refused>>,
+        done: Done,
     },
     /// Appends nothing more to this segment.
     Close(u64),
 }
+
+/// Takes the result of a job.
+pub(super) type Done = oneshot::Sender<Result<(), Refused>>;
 
 /// Why an entry was not recorded.
 pub(super) type Refused = Arc<str>;
@@ -48,11 +51,16 @@ pub(super) struct WriterStatus {
 /// Starts the thread. It ends when all senders of jobs are dropped.
 pub(super) fn start(
     journal: Journal,
+    reserve: Reserve,
     jobs: mpsc::Receiver<Job>,
     status: WriterStatus,
     now_ms: impl Fn() -> u64 + Send + 'static,
 ) -> std::io::Result<JoinHandle<()>> {
-    let writer = Writer { journal, status };
+    let writer = Writer {
+        journal,
+        reserve,
+        status,
+    };
     thread::Builder::new()
         .name("audit".to_owned())
         .spawn(move || writer.run(jobs, now_ms))
@@ -60,6 +68,7 @@ pub(super) fn start(
 
 struct Writer {
     journal: Journal,
+    reserve: Reserve,
     status: WriterStatus,
 }
 
@@ -70,11 +79,16 @@ impl Writer {
         let mut batch = Vec::with_capacity(MAX_BATCH);
         while jobs.blocking_recv_many(&mut batch, MAX_BATCH) > 0 {
             let (mut entries, mut waiting) = (Vec::new(), Vec::new());
+            let (mut vital_entries, mut vital_waiting) = (Vec::new(), Vec::new());
             for job in batch.drain(..) {
                 match job {
                     Job::Record { entry, done } => {
                         entries.push(entry);
                         waiting.push(done);
+                    }
+                    Job::RecordInReserve { entry, done } => {
+                        vital_entries.push(entry);
+                        vital_waiting.push(done);
                     }
                     Job::Note(entry) => entries.push(entry),
                     Job::ContinueAfter {
@@ -93,15 +107,30 @@ impl Writer {
                     Job::Close(segment) => self.journal.close(segment),
                 }
             }
-            if entries.is_empty() {
-                continue;
+            if !entries.is_empty() {
+                let appended = self.journal.append(entries, now_ms());
+                self.answer(waiting, appended);
             }
-            let appended = self.journal.append(entries, now_ms());
-            let answer = self.settle(appended);
-            for done in waiting {
-                // A caller that no longer waits had a timeout.
-                drop(done.send(answer.clone()));
+            if !vital_entries.is_empty() {
+                let appended = self.append_in_reserve(&vital_entries, now_ms());
+                self.answer(vital_waiting, appended);
             }
+        }
+    }
+
+    fn append_in_reserve(&mut self, entries: &[Entry], at_ms: u64) -> Result<(), JournalError> {
+        let append = || match self.journal.append(entries.to_vec(), at_ms) {
+            Err(JournalError::Io(error)) => Err(error),
+            other => Ok(other),
+        };
+        self.reserve.spend(append)?
+    }
+
+    fn answer(&self, waiting: Vec<Done>, result: Result<(), JournalError>) {
+        let answer = self.settle(result);
+        for done in waiting {
+            // A caller that no longer waits had a timeout.
+            drop(done.send(answer.clone()));
         }
     }
 

@@ -16,6 +16,7 @@ use std::{
     },
 };
 
+use holdfast_os::reserve::is_shortage;
 use holdfast_proto::{
     NodeId,
     v1::{AuditRecord, audit_damage::Kind},
@@ -122,8 +123,15 @@ impl Journal {
         let age = self.begun_ms.map_or(0, |begun| at_ms.abs_diff(begun));
         let is_full =
             self.head.length >= self.retention.segment_bytes || age >= self.retention.segment_ms;
-        if self.open.is_none() || is_full || self.closed == Some(self.head.segment) {
-            self.start_segment(at_ms)?;
+        let has_ended = self.open.is_none()
+            || self.closed == Some(self.head.segment)
+            || self.head.length >= 2 * self.retention.segment_bytes;
+        if has_ended || is_full {
+            match self.start_segment(at_ms) {
+                // The present segment grows until there is space or a descriptor for the next one.
+                Err(JournalError::Io(error)) if is_shortage(&error) && !has_ended => {}
+                started => started?,
+            }
         }
         let mut bytes = Vec::new();
         let mut head = self.head;

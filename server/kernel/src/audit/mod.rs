@@ -59,6 +59,7 @@ use std::{
 };
 
 use holdfast_core::Anchor;
+use holdfast_os::reserve::Reserve;
 use holdfast_proto::NodeId;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -73,7 +74,7 @@ pub use self::{
     settings::Settings,
 };
 use self::{
-    commit::{Job, WriterStatus},
+    commit::{Done, Job, WriterStatus},
     copy::LogCopy,
     denials::Denials,
     journal::Journal,
@@ -119,6 +120,7 @@ impl Audit {
         folder: PathBuf,
         node: NodeId,
         retention: Retention,
+        reserve: Reserve,
         now_ms: impl Fn() -> u64 + Send + 'static,
     ) -> std::io::Result<Self> {
         let journal = Journal::new(folder.clone(), node, retention);
@@ -128,7 +130,7 @@ impl Audit {
             head: Arc::new(watch::Sender::new(Head::default())),
             problem: Arc::default(),
         };
-        let thread = commit::start(journal, receiver, status.clone(), now_ms)?;
+        let thread = commit::start(journal, reserve, receiver, status.clone(), now_ms)?;
         Ok(Self {
             jobs: Mutex::new(Some(jobs)),
             status,
@@ -146,10 +148,20 @@ impl Audit {
     /// Records an act and returns once the record is on disk. After an error the act must not happen;
     /// the error is for the caller.
     pub async fn record(&self, entry: Entry) -> Result<(), Status> {
+        self.submit(|done| Job::Record { entry, done }).await
+    }
+
+    /// Like [`Audit::record`], but a full disk gives up reserved space for it. Only for what the node's own program needs to start.
+    pub async fn record_in_reserve(&self, entry: Entry) -> Result<(), Status> {
+        self.submit(|done| Job::RecordInReserve { entry, done })
+            .await
+    }
+
+    async fn submit(&self, job: impl FnOnce(Done) -> Job) -> Result<(), Status> {
         let (done, answer) = oneshot::channel();
         let jobs = self.jobs.lock().clone().ok_or_else(status::closing)?;
         let recorded = async {
-            if jobs.send(Job::Record { entry, done }).await.is_err() {
+            if jobs.send(job(done)).await.is_err() {
                 return Err("its writer has stopped".into());
             }
             answer

@@ -11,6 +11,7 @@ async fn a_record_is_acknowledged_after_its_sync() {
         home.path().join("audit"),
         NodeId(1),
         Retention::default(),
+        Reserve::new(home.path().join("reserve")),
         || 7,
     )
     .unwrap();

@@ -6,7 +6,7 @@ use arc_swap::ArcSwapOption;
 use holdfast_core::State;
 use parking_lot::Mutex;
 
-use crate::identity::CertificateAuthority;
+use crate::identity::{CertificateAuthority, is_same_ca};
 
 /// Empty on a learner until it is promoted, and on a witness: neither is trusted with the keys.
 pub struct CaKeys {
@@ -71,7 +71,7 @@ impl CaKeys {
     /// Forgets the next CA, unless it has this certificate (DER).
     pub(crate) fn retain_next(&self, certificate: &[u8]) {
         let next = self.next.load_full();
-        if next.is_some_and(|next| next.ca.certificate()[..] != *certificate) {
+        if next.is_some_and(|next| !is_same_ca(next.ca.certificate(), certificate)) {
             self.next.store(None);
         }
     }

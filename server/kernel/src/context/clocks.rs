@@ -6,7 +6,7 @@ use std::{
 };
 
 use holdfast_core::State;
-use holdfast_proto::limits::CLOCK_APART_MS;
+use holdfast_proto::{limits::CLOCK_APART_MS, time::is_unset};
 use holdfast_raft::Clock;
 use parking_lot::Mutex;
 
@@ -28,6 +28,8 @@ pub(crate) enum Verdict {
     Agrees,
     /// It is this many milliseconds ahead of most members' clocks, or behind if negative.
     Differs(i64),
+    /// It shows a time before this release was made.
+    Unset,
 }
 
 impl Clocks {
@@ -59,8 +61,10 @@ impl Clocks {
 
     /// Describes a difference to the other members' clocks and how to correct it.
     pub(crate) fn problem(&self) -> Option<String> {
-        let Verdict::Differs(ahead_ms) = *self.verdict.lock() else {
-            return None;
+        let ahead_ms = match *self.verdict.lock() {
+            Verdict::Unknown | Verdict::Agrees => return None,
+            Verdict::Unset => return Some(UNSET.to_owned()),
+            Verdict::Differs(ahead_ms) => ahead_ms,
         };
         let side = if ahead_ms > 0 { "ahead of" } else { "behind" };
         Some(format!(
@@ -71,18 +75,20 @@ impl Clocks {
         ))
     }
 
-    pub(crate) fn note(&self, verdict: Verdict) {
-        match verdict {
-            Verdict::Agrees => self.clock.trust(),
-            Verdict::Differs(_) => self.clock.distrust(),
-            Verdict::Unknown => return,
+    /// `peers_ms` is the time on which most voters agree without this node, if they do.
+    pub(crate) fn note(&self, verdict: Verdict, peers_ms: Option<u64>) {
+        match (verdict, peers_ms) {
+            (Verdict::Unknown, _) if *self.verdict.lock() != Verdict::Unset => return,
+            (Verdict::Agrees, _) => self.clock.trust(),
+            (_, Some(peers_ms)) => self.clock.follow(peers_ms),
+            (_, None) => self.clock.distrust(),
         }
-        let before = std::mem::replace(&mut *self.verdict.lock(), verdict);
+        let before = self.problem();
+        *self.verdict.lock() = verdict;
         match (before, self.problem()) {
-            (Verdict::Differs(_), Some(_)) => {}
-            (_, Some(problem)) => tracing::warn!("this node: {problem}"),
-            (Verdict::Differs(_), None) => tracing::info!("this node's clock is correct again"),
-            (_, None) => {}
+            (None, Some(problem)) => tracing::warn!("this node: {problem}"),
+            (Some(_), None) => tracing::info!("this node's clock is correct again"),
+            _ => {}
         }
     }
 }
@@ -110,9 +116,14 @@ impl NodeContext {
         }
     }
 
-    /// Like [`NodeContext::settled_ms`].
+    /// Like [`NodeContext::settled_ms`], for signatures. Nothing is signed for the time of a clock that has been set since.
     pub fn settled_time(&self) -> SystemTime {
-        system_time(self.settled_ms())
+        let settled = system_time(self.settled_ms());
+        if is_unset(settled) {
+            self.now()
+        } else {
+            settled
+        }
     }
 }
 
@@ -132,6 +143,9 @@ pub(crate) fn rough(ms: u64) -> String {
     }
 }
 
+const UNSET: &str = "its clock was never set, so cluster time ignores it and no certificate is renewed by it; \
+    synchronize it, for instance with chrony";
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -142,19 +156,19 @@ mod tests {
     fn a_clock_difference_is_reported_until_it_is_corrected() {
         let clocks = Clocks::new();
         assert_eq!(clocks.problem(), None);
-        clocks.note(Verdict::Differs(90 * 24 * HOUR));
+        clocks.note(Verdict::Differs(90 * 24 * HOUR), None);
         let problem = clocks.problem().unwrap();
         assert!(problem.contains("90 days ahead of"), "{problem}");
         assert!(
             problem.contains("300 s") && problem.contains("chrony"),
             "{problem}"
         );
-        clocks.note(Verdict::Unknown);
+        clocks.note(Verdict::Unknown, None);
         assert!(
             clocks.problem().is_some(),
             "an unknown result changes nothing"
         );
-        clocks.note(Verdict::Agrees);
+        clocks.note(Verdict::Agrees, None);
         assert_eq!(clocks.problem(), None);
     }
 }

@@ -52,7 +52,7 @@ use crate::{
     dir::NodeDir,
     feature::Feature,
     identity::{
-        CertificateAuthority,
+        CertificateAuthority, is_same_ca,
         tls::{PeerDialer, Trust},
     },
     keyring::Keys,
@@ -268,7 +268,7 @@ impl NodeContext {
             found.map(|authority| authority.certificate.clone())
         })?;
         let current = self.ca.current()?;
-        (current.certificate()[..] == certificate[..]).then_some(current)
+        is_same_ca(current.certificate(), &certificate).then_some(current)
     }
 
     /// Returns the author of the node's own writes.

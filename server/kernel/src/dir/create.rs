@@ -248,7 +248,7 @@ fn read_note(path: &Path) -> Result<Option<Note>, DirError> {
         .map_err(|_| foreign(path, vec![UNFINISHED.to_owned()]))
 }
 
-fn write_note(path: &Path, maker: Maker) -> Result<(), DirError> {
+pub(super) fn write_note(path: &Path, maker: Maker) -> Result<(), DirError> {
     let note = toml::to_string(&Note { maker }).expect("one word is TOML");
     write(&path.join(UNFINISHED), note.as_bytes())
 }

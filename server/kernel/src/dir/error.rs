@@ -1,8 +1,11 @@
 //! Why a folder cannot be used. Each error names the folder or file and says what to do.
 
-use std::{io, path::PathBuf};
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
 
-use super::Maker;
+use super::{Maker, NodeKeyFileError};
 use crate::{
     dir::configuration::ConfigurationError,
     identity::{AuthorityError, tls::TlsError},
@@ -108,8 +111,7 @@ restore the folder of this node"
     /// The node's data is missing.
     #[error(
         "the data of node {name} is missing in {path}; the node must not start again with id {id}, because it \
-         could vote twice in one term. Restore the folder, or run `kvctl member remove {name}` and \
-         `kvd join` with a new folder (a program with an empty folder calls `Embedded::replace`)"
+         could vote twice in one term. Mount its disk, or else {REPAIR}"
     )]
     LostData {
         /// The data folder.
@@ -118,6 +120,24 @@ restore the folder of this node"
         name: String,
         /// The node's id.
         id: u64,
+    },
+    /// A file is damaged or missing, and cannot be rebuilt.
+    #[error("{path} is damaged ({why}); {REPAIR}")]
+    Damaged {
+        /// The file or folder.
+        path: PathBuf,
+        /// What is wrong.
+        why: String,
+    },
+    /// The folder proves that the node has lost acknowledged writes, and no other member can send them.
+    #[error(
+        "{path} has lost acknowledged writes, and no other member has them; keep the folder. To go on with what is left, run \
+         `kvd recover` (a program calls `Embedded::recover`). If a backup is newer, restore it with `kvd restore` (a program \
+         calls `Embedded::restore`)"
+    )]
+    LostWrites {
+        /// The data folder.
+        path: PathBuf,
     },
     /// A key or certificate cannot be used.
     #[error("the keys and certificates in {path} cannot be used")]
@@ -130,7 +150,7 @@ restore the folder of this node"
     },
     /// The node key, which opens the other keys, cannot be opened.
     #[error(transparent)]
-    NodeKey(Box<super::NodeKeyFileError>),
+    NodeKey(Box<NodeKeyFileError>),
     /// A certificate cannot be used for TLS.
     #[error("the keys and certificates in {path} cannot be used")]
     Tls {
@@ -164,6 +184,33 @@ restore the folder of this node"
     },
 }
 
+impl DirError {
+    pub(super) fn damaged(path: &Path, why: impl ToString) -> Self {
+        Self::Damaged {
+            path: path.to_owned(),
+            why: why.to_string(),
+        }
+    }
+
+    /// Whether the error proves that the folder is damaged. A wrong secret, a wrong clock or a full disk does not.
+    #[doc(hidden)]
+    pub fn is_damage(&self) -> bool {
+        matches!(
+            self,
+            Self::Damaged { .. } | Self::LostData { .. } | Self::LostWrites { .. }
+        )
+    }
+}
+
+impl From<NodeKeyFileError> for DirError {
+    fn from(error: NodeKeyFileError) -> Self {
+        match error {
+            NodeKeyFileError::Dir(error) => error,
+            other => Self::NodeKey(Box::new(other)),
+        }
+    }
+}
+
 fn if_denied(error: &io::Error) -> &'static str {
     match error.raw_os_error().map(|_| error.kind()) {
         Some(io::ErrorKind::PermissionDenied) => {
@@ -177,3 +224,7 @@ fn process(pid: Option<u32>) -> String {
     pid.map(|pid| format!(" (process {pid})"))
         .unwrap_or_default()
 }
+
+const REPAIR: &str = "keep the folder. If the cluster has other members, run `kvctl member remove`, and `kvd join` with a new \
+    folder (a program calls `Embedded::replace`). If it has none, restore a backup, such as one in the subfolder `backups`, with \
+    `kvd restore` (a program calls `Embedded::restore`)";

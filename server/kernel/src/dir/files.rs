@@ -27,6 +27,14 @@ pub fn write_atomically(path: &Path, content: &[u8], mode: Mode) -> Result<(), D
     holdfast_os::replace_file(path, content, mode).map_err(failed("could not write", path))
 }
 
+/// Like [`write_atomically`], for a private file that a start needs. A full disk gives up space that the node in `folder` has
+/// reserved.
+pub(super) fn write_in_reserve(folder: &Path, path: &Path, content: &[u8]) -> Result<(), DirError> {
+    let reserve = holdfast_disk::reserve(&folder.join(super::DATA));
+    let written = reserve.spend(|| holdfast_os::replace_file(path, content, 0o600));
+    written.map_err(failed("could not write", path))
+}
+
 /// Like [`write_atomically`], for a key. The blocks of an earlier file are overwritten.
 pub(super) fn replace_key(path: &Path, content: &[u8]) -> Result<(), DirError> {
     wiping(path, || holdfast_os::replace_file(path, content, 0o600))
@@ -52,6 +60,15 @@ pub(super) fn wiping(path: &Path, unlink: impl FnOnce() -> io::Result<()>) -> io
 /// Reads a text file.
 pub fn read(path: &Path) -> Result<String, DirError> {
     fs::read_to_string(path).map_err(failed("could not read", path))
+}
+
+/// Reads a text file that the folder must have. If it is missing or is no text, that is [damage](DirError::Damaged).
+pub(super) fn read_vital(path: &Path) -> Result<String, DirError> {
+    fs::read_to_string(path).map_err(|error| match error.kind() {
+        io::ErrorKind::NotFound => DirError::damaged(path, "it is missing"),
+        io::ErrorKind::InvalidData => DirError::damaged(path, "it is no text"),
+        _ => failed("could not read", path)(error),
+    })
 }
 
 /// Creates a folder with access for its owner only, and missing parent folders.

@@ -54,17 +54,13 @@ pub fn utc(at_ms: u64) -> String {
 }
 
 fn read(path: &Path) -> Result<Option<SignedGeneration>, DirError> {
-    let read = match fs::read(path) {
+    let bytes = match fs::read(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        read => read,
+        read => read.map_err(files::failed("could not read", path))?,
     };
-    let decoded = read.and_then(|bytes| {
-        let found = SignedGeneration::decode(&bytes).filter(|found| found.revision() != 0);
-        found.ok_or_else(|| io::Error::other("it is damaged; copy it from another member"))
-    });
-    decoded
-        .map(Some)
-        .map_err(files::failed("could not read", path))
+    let found = SignedGeneration::decode(&bytes).filter(|found| found.revision() != 0);
+    let found = found.ok_or_else(|| DirError::damaged(path, "it is no signed generation"))?;
+    Ok(Some(found))
 }
 
 const GENERATION: &str = "generation";

@@ -14,6 +14,7 @@
 //! keyring/            node.key, which opens the keyring of the cluster
 //! backups/            backups made by this node, unless node.toml names another folder
 //! client-caches/      last good states and held keys of the embedded client
+//! damaged-N/          what the folder had before `replace` or `restore` found it damaged
 //! data/               node (whose data this is), started, fenced (with the reason, if the node is fenced), members
 //!                     (their last addresses), cloned (if it was refused as a clone), and the store's log/, archive/, past/.
 //!                     After a recovery also generation, and before-REVISION/ or superseded; after a fork also forked;
@@ -31,6 +32,7 @@ mod cloned;
 pub mod commands;
 pub mod configuration;
 mod create;
+pub mod damage;
 mod error;
 pub mod files;
 pub mod generation;
@@ -41,6 +43,7 @@ mod nested;
 mod next_ca;
 pub mod node_key;
 mod protection;
+mod rebuild;
 pub mod replace_data;
 pub mod starts;
 mod tls_keys;
@@ -52,6 +55,7 @@ use std::{
     sync::OnceLock,
 };
 
+use holdfast_os::reserve::Reserve;
 use holdfast_seal::Protector;
 use parking_lot::ReentrantMutex;
 
@@ -65,6 +69,7 @@ pub use self::{
     error::DirError,
     nested::refuse_nested,
     node_key::NodeKeyFileError,
+    rebuild::rebuild_configuration,
     unlock::KeyUnlock,
 };
 
@@ -167,6 +172,11 @@ impl NodeDir {
         self.path.join(DATA)
     }
 
+    /// The disk space that the node has reserved.
+    pub fn reserve(&self) -> Reserve {
+        holdfast_disk::reserve(&self.data())
+    }
+
     /// The folder of the node key.
     pub(crate) fn keyring(&self) -> PathBuf {
         self.path.join(KEYRING)
@@ -179,7 +189,7 @@ impl NodeDir {
 
     /// The folder of the embedded client's caches.
     pub fn client_caches(&self) -> PathBuf {
-        self.path.join("client-caches")
+        self.path.join(CLIENT_CACHES)
     }
 
     /// The folder of the node's backups.
@@ -220,7 +230,7 @@ impl NodeDir {
     pub fn set_awaits_majority(&self, awaits: bool) -> Result<(), DirError> {
         let path = self.path.join(AWAITS_MAJORITY);
         if awaits {
-            files::write_atomically(&path, b"", files::Mode::Private)
+            files::write_in_reserve(&self.path, &path, b"")
         } else {
             files::remove(&path)
         }
@@ -269,20 +279,26 @@ impl NodeDir {
             name: name.to_string(),
             id: id.0,
         };
-        let expected = data_mark(&self.configuration);
         let mark = data.join(DATA_MARK);
-        if !mark.is_file() {
-            return Err(lost());
-        }
-        let found = files::read(&mark)?;
-        if found != expected {
-            let mut words = found.split_whitespace().skip(3);
-            let (cluster, node) = (words.next().unwrap_or("?"), words.next().unwrap_or("?"));
-            return Err(DirError::ForeignData {
-                path: data,
-                found: format!("{node} of cluster {cluster}"),
-                expected: format!("{id} of cluster {cluster_id}"),
-            });
+        let found = match files::read_vital(&mark) {
+            Err(error) if error.is_damage() => String::new(),
+            read => read?,
+        };
+        match parse_data_mark(&found) {
+            Some(found) if found == (cluster_id, id.0) => {}
+            Some((cluster, node)) => {
+                return Err(DirError::ForeignData {
+                    path: data,
+                    found: format!("{node} of cluster {cluster}"),
+                    expected: format!("{id} of cluster {cluster_id}"),
+                });
+            }
+            None if self.has_log() => {
+                let expected = data_mark(&self.configuration);
+                files::write_in_reserve(&self.path, &mark, expected.as_bytes())?;
+                rebuild::warn(&DirError::damaged(&mark, "it names no node"));
+            }
+            None => return Err(lost()),
         }
         if self.superseded_by()?.is_none() && !data.join(FORKED).is_file() {
             self.check_not_fenced()?;
@@ -322,6 +338,7 @@ enum Found {
 }
 
 fn inspect(path: &Path) -> Result<Found, DirError> {
+    damage::complete_move(path)?;
     let entries = match fs::read_dir(path) {
         Ok(entries) => entries,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Found::Nothing),
@@ -356,6 +373,9 @@ fn is_empty_folder(entry: &fs::DirEntry) -> bool {
 }
 
 fn foreign(path: &Path, names: Vec<String>) -> DirError {
+    if path.join(DATA).join(DATA_MARK).is_file() && path.join(TLS).is_dir() {
+        return DirError::damaged(&path.join(CONFIGURATION), "it is missing");
+    }
     let path = path.to_owned();
     match nested::node_inside(&path) {
         Some(inner) => DirError::Above { path, inner },
@@ -376,6 +396,13 @@ fn data_mark(configuration: &NodeConfiguration) -> String {
     )
 }
 
+/// The ids of the cluster and of the member. `None` unless the mark is whole.
+fn parse_data_mark(text: &str) -> Option<(&str, u64)> {
+    let ids = text.strip_prefix("holdfast data 1\n")?.strip_suffix('\n')?;
+    let (cluster, member) = ids.split_once('\n')?;
+    Some((cluster, member.parse().ok()?))
+}
+
 pub const CONFIGURATION: &str = "node.toml";
 const LOCK: &str = "lock";
 /// Only the operator writes them, also before the folder has a node.
@@ -391,6 +418,7 @@ pub(crate) const CA_KEY: &str = "ca.key";
 const NODE_CERTIFICATE: &str = "node.crt";
 const NODE_KEY: &str = "node.key";
 pub const CONTEXT: &str = "context";
+const CLIENT_CACHES: &str = "client-caches";
 const AUDIT: &str = "audit";
 const KEYRING: &str = "keyring";
 const BACKUPS: &str = "backups";

@@ -3,16 +3,14 @@
 //! Peers find a node that moved because it announces its address to them. If all nodes move at once, none can reach
 //! another, so `peers.toml` names the new addresses until the nodes have met.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, fs};
 
 use holdfast_proto::NodeName;
 use serde::{Deserialize, Serialize};
 
 use super::{
     CONFIGURATION, DirError, NodeDir,
-    configuration::{
-        ConfigurationError, NodeConfiguration, is_loopback, is_wildcard, with_setting,
-    },
+    configuration::{NodeConfiguration, is_loopback, is_wildcard, with_setting},
     files,
 };
 use crate::identity::authority::host_of;
@@ -64,11 +62,12 @@ impl NodeDir {
         if !path.is_file() {
             return Ok(BTreeMap::new());
         }
-        let file: PeersFile = toml::from_str(&files::read(&path)?).map_err(|error| {
-            let source = ConfigurationError::Syntax(error.to_string());
-            DirError::Configuration { path, source }
-        })?;
-        Ok(file.addresses)
+        let text = fs::read(&path).map_err(files::failed("could not read", &path))?;
+        let file = toml::from_slice::<PeersFile>(&text).inspect_err(|error| {
+            let (path, why) = (path.display(), error.message());
+            tracing::warn!(%path, why, "the new addresses of the peers are damaged; set them again if they are still needed");
+        });
+        Ok(file.map(|file| file.addresses).unwrap_or_default())
     }
 
     /// Forgets them, once the member list has the new addresses.

@@ -7,21 +7,22 @@
 //! Invariants: (1) All files belong to the CA in `ca.crt`; those of another CA are deleted together. (2) They replace
 //! the files in use together: after an interruption the next start completes this first.
 
-use std::{fs, path::PathBuf, time::SystemTime};
+use std::{fs, path::PathBuf};
 
-use rustls_pki_types::{CertificateDer, pem::PemObject as _};
+use rustls_pki_types::CertificateDer;
 
 use super::{
     CA_CERTIFICATE, CA_KEY, DirError, NODE_CERTIFICATE, NodeDir, TLS,
+    certificates::read_certificate,
     files::{self, Mode},
 };
-use crate::identity::{CertificateAuthority, NodeKey, authority::to_pem, tls::NodeTls};
+use crate::identity::{CertificateAuthority, NodeKey, authority::to_pem, is_same_ca, tls::NodeTls};
 
 impl NodeDir {
     /// Whether this certificate (DER) is stored as that of the next CA.
     pub(crate) fn has_next(&self, certificate: &[u8]) -> bool {
-        let kept = self.read_certificate(&self.next().join(CA_CERTIFICATE));
-        kept.is_ok_and(|kept| kept[..] == *certificate)
+        let kept = read_certificate(&self.next().join(CA_CERTIFICATE));
+        kept.is_ok_and(|kept| is_same_ca(&kept, certificate))
     }
 
     /// Stores this certificate (DER) as that of the next CA, and deletes the files of any other.
@@ -61,28 +62,14 @@ impl NodeDir {
         Ok(authority)
     }
 
-    /// Signs a certificate for this node with the next CA.
-    pub(crate) fn sign_next(
-        &self,
-        authority: &CertificateAuthority,
-        now: SystemTime,
-    ) -> Result<CertificateDer<'static>, DirError> {
-        let configuration = &self.configuration;
-        let (name, address) = (&configuration.name, &configuration.advertise);
-        authority
-            .sign_node(name, &self.node_key()?.public_key(), address, now)
-            .map_err(|source| self.authority_error(source))
-    }
-
     /// Stores this node's certificate of the next CA, if it is valid.
     pub(crate) fn keep_next_certificate(
         &self,
         certificate: &CertificateDer<'static>,
-        now: SystemTime,
     ) -> Result<NodeTls, DirError> {
         let next = self.next();
         let pem = to_pem(certificate);
-        let tls = self.check_certificates(&next, &pem, now)?;
+        let tls = self.check_certificates(&next, &pem)?;
         // A voter that lags may have signed it with a CA that was given up.
         tls.check_issuer().map_err(|source| DirError::Tls {
             path: next.clone(),
@@ -93,13 +80,13 @@ impl NodeDir {
     }
 
     /// This node's TLS with the next CA, if it has a certificate of that CA.
-    pub(crate) fn next_tls(&self, now: SystemTime) -> Result<Option<NodeTls>, DirError> {
+    pub(crate) fn next_tls(&self) -> Result<Option<NodeTls>, DirError> {
         let next = self.next();
         if !next.join(NODE_CERTIFICATE).is_file() {
             return Ok(None);
         }
         let certificate = files::read(&next.join(NODE_CERTIFICATE))?;
-        self.check_certificates(&next, &certificate, now).map(Some)
+        self.check_certificates(&next, &certificate).map(Some)
     }
 
     /// Replaces the CA and the certificates in use by the next ones.
@@ -131,17 +118,6 @@ impl NodeDir {
 
     fn next(&self) -> PathBuf {
         self.path.join(TLS).join(NEXT)
-    }
-
-    pub(super) fn read_certificate(
-        &self,
-        path: &std::path::Path,
-    ) -> Result<CertificateDer<'static>, DirError> {
-        let pem = files::read(path)?;
-        CertificateDer::from_pem_slice(pem.as_bytes()).map_err(|error| {
-            let why = crate::identity::AuthorityError::Certificate(error.to_string());
-            self.authority_error(why)
-        })
     }
 }
 

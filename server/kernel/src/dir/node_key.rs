@@ -74,15 +74,6 @@ pub enum NodeKeyFileError {
     /// A new node key is to be protected by the cluster secret and the recovery secret, and one of them is missing.
     #[error("the new node key needs both the cluster secret and the recovery secret; give both")]
     NeedsBothSecrets,
-    /// The node key is missing, although it has encrypted the TLS keys.
-    #[error(
-        "{path} is missing, and the keys in tls/ are encrypted with it; restore the file, or replace the node",
-        path = path.display()
-    )]
-    Lost {
-        /// The path at which the node key should be.
-        path: PathBuf,
-    },
     /// The two entries of a new passphrase differ.
     #[error("the two passphrases differ; no node key was created, start the node again")]
     Mistyped,
@@ -120,7 +111,8 @@ pub(super) fn open_or_make(dir: &NodeDir) -> Result<(NodeKey, Protection), NodeK
         return Ok(opened);
     }
     if dir.has_sealed_keys() {
-        return Err(NodeKeyFileError::Lost { path: path(dir) });
+        let why = "it is missing, and the keys in tls/ are encrypted with it";
+        return Err(DirError::damaged(&path(dir), why).into());
     }
     let key = NodeKey::generate(&mut OsRandom);
     let protection = Protection::of_new_key(dir.configuration.key_protector, &dir.unlock);
@@ -145,9 +137,14 @@ pub(super) fn stored_protector(dir: &NodeDir) -> Option<Protector> {
 
 fn open_file(dir: &NodeDir) -> Result<Option<(NodeKey, Protection)>, NodeKeyFileError> {
     let path = path(dir);
-    let failed = |source| NodeKeyFileError::Key {
-        path: path.clone(),
-        source,
+    let failed = |source| match source {
+        NodeKeyError::Damaged | NodeKeyError::NotANodeKey => {
+            DirError::damaged(&path, "it is no complete node key").into()
+        }
+        source => NodeKeyFileError::Key {
+            path: path.clone(),
+            source,
+        },
     };
     let file = match fs::read(&path) {
         Ok(file) => SecretBytes::new(file),

@@ -80,8 +80,7 @@ impl NodeDir {
         if self.configuration.witness {
             return Ok(());
         }
-        self.protect_node_key(verified)
-            .map_err(|error| DirError::NodeKey(Box::new(error)))?;
+        self.protect_node_key(verified)?;
         if self.protector() != Protector::File {
             self.protect_keys()?;
             self.delete_context()?;

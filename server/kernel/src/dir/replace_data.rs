@@ -17,7 +17,7 @@ use std::{
 };
 
 use super::{
-    DATA_MARK, DirError, LOCK, NodeDir, STARTED, data_mark,
+    CLIENT_CACHES, DATA_MARK, DirError, LOCK, NodeDir, STARTED, data_mark,
     files::{self, Mode},
 };
 
@@ -27,7 +27,7 @@ pub struct Workspace {
 }
 
 impl Workspace {
-    /// Copies the log and the snapshots, because opening them changes them.
+    /// Copies the log, the snapshots and the proofs of a loss, because opening them changes them.
     pub fn create(data: &Path) -> Result<Self, DirError> {
         let this = Self {
             data: data.to_owned(),
@@ -41,6 +41,13 @@ impl Workspace {
                 all.try_for_each(|name| fs::copy(from.join(&name), to.join(&name)).map(drop))
             };
             copy().map_err(files::failed("could not copy", &from))?;
+        }
+        for name in ["log-end", "reverted"].map(Path::new) {
+            let from = data.join(name);
+            if from.is_file() {
+                let copied = fs::copy(&from, this.copy().join(name));
+                copied.map_err(files::failed("could not copy", &from))?;
+            }
         }
         Ok(this)
     }
@@ -63,6 +70,12 @@ impl Workspace {
         let (new, mark) = (self.new_data(), data_mark(&dir.configuration));
         files::write_atomically(&new.join(DATA_MARK), mark.as_bytes(), Mode::Private)?;
         files::write_atomically(&new.join(STARTED), b"", Mode::Private)?;
+        // The program is about to replace them, and they may be the last copy of lost writes. They move with the old data.
+        let caches = dir.client_caches();
+        if caches.is_dir() {
+            let copied = mirror(&caches, &self.data.join(CLIENT_CACHES));
+            copied.map_err(files::failed("could not copy", &caches))?;
+        }
         self.decide(revision)
     }
 

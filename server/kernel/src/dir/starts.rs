@@ -27,12 +27,37 @@ pub struct Starts {
     pub recover: RecoverCalls,
     /// The backup from which the folder was restored.
     pub backup: Option<BackupId>,
+    /// The last process, if it has called `Embedded::restore`.
+    pub restore_caller: Option<u64>,
 }
 
 impl Starts {
+    /// Reads the file in a node's folder. A damaged one counts as none, and is written again with the next change.
+    pub fn read(folder: &Path) -> Result<Self, DirError> {
+        let path = folder.join(STARTS);
+        match fs::read(&path) {
+            Ok(bytes) => Ok(serde_json::from_slice(&bytes).unwrap_or_default()),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
+            Err(error) => Err(files::failed("could not read", &path)(error)),
+        }
+    }
+
+    /// Writes only if something changes, so an ordinary start needs no space.
+    pub fn update<R>(folder: &Path, change: impl FnOnce(&mut Self) -> R) -> Result<R, DirError> {
+        static UPDATING: Mutex<()> = Mutex::new(());
+        let _only_one = UPDATING.lock();
+        let before = Self::read(folder)?;
+        let mut now = before.clone();
+        let result = change(&mut now);
+        if now != before {
+            now.write(folder)?;
+        }
+        Ok(result)
+    }
+
     pub(super) fn write(&self, folder: &Path) -> Result<(), DirError> {
         let text = serde_json::to_vec_pretty(self).expect("numbers and texts are JSON");
-        files::write_atomically(&folder.join(STARTS), &text, files::Mode::Private)
+        files::write_in_reserve(folder, &folder.join(STARTS), &text)
     }
 }
 
@@ -121,26 +146,12 @@ impl RecoverCalls {
 
 impl NodeDir {
     pub fn starts(&self) -> Result<Starts, DirError> {
-        let path = self.path.join(STARTS);
-        let damaged = |_| io::Error::other("it is damaged; delete it");
-        let starts = match fs::read(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Starts::default()),
-            read => read.and_then(|bytes| serde_json::from_slice(&bytes).map_err(damaged)),
-        };
-        starts.map_err(files::failed("could not read", &path))
+        Starts::read(&self.path)
     }
 
-    /// Writes only if something changes, so an ordinary start needs no space.
+    /// See [`Starts::update`].
     pub fn update_starts<R>(&self, change: impl FnOnce(&mut Starts) -> R) -> Result<R, DirError> {
-        static UPDATING: Mutex<()> = Mutex::new(());
-        let _only_one = UPDATING.lock();
-        let before = self.starts()?;
-        let mut now = before.clone();
-        let result = change(&mut now);
-        if now != before {
-            now.write(&self.path)?;
-        }
-        Ok(result)
+        Starts::update(&self.path, change)
     }
 }
 

@@ -233,13 +233,30 @@ fn a_certificate_is_renewed_before_expiry_and_on_address_changes() {
     let mut dir = make(temp.path());
     let now = SystemTime::now();
     let tls = dir.tls(now).unwrap();
-    assert!(!dir.renew_if_due(&tls, now).unwrap());
+    assert!(!tls.is_due(now));
     let later = now + Duration::from_secs(300 * 24 * 60 * 60);
-    assert!(dir.renew_if_due(&tls, later).unwrap());
+    assert!(tls.is_due(later));
+    dir.renew_in_use(&tls, later).unwrap();
     assert!(!tls.is_due(later));
     dir.configure(|configuration| configuration.advertise = "10.0.0.7:7101".to_owned())
         .unwrap();
     assert!(dir.tls(later).unwrap().names_address("10.0.0.7:7101"));
+}
+
+#[test]
+fn a_ca_is_signed_again_for_every_clock_that_was_set_and_keeps_its_pin() {
+    let temp = tempfile::tempdir().unwrap();
+    let dir = make(temp.path());
+    let (now, year) = (SystemTime::now(), Duration::from_hours(365 * 24));
+    let first = dir.authority().unwrap();
+    dir.tls(SystemTime::UNIX_EPOCH).unwrap();
+    assert_eq!(dir.authority().unwrap().certificate(), first.certificate());
+    for time in [now + 70 * year, now - Duration::from_hours(2), now] {
+        assert!(!dir.tls(time).unwrap().is_due(time));
+        let authority = dir.authority().unwrap();
+        assert!(authority.is_valid_at(time) && authority.is_valid_at(now));
+        assert_eq!(authority.pin(), first.pin());
+    }
 }
 
 #[test]
@@ -278,8 +295,8 @@ fn with_next(path: &Path) -> CertificateAuthority {
     let next = CertificateAuthority::create_next(&cluster, 2, now).unwrap();
     dir.keep_next(next.certificate()).unwrap();
     let kept = dir.keep_next_key(next.key()).unwrap();
-    let certificate = dir.sign_next(&kept, now).unwrap();
-    dir.keep_next_certificate(&certificate, now).unwrap();
+    let certificate = dir.sign_own(&kept, now).unwrap();
+    dir.keep_next_certificate(&certificate).unwrap();
     next
 }
 
@@ -292,12 +309,12 @@ fn next_certificates_do_not_affect_those_in_use_until_settled() {
     let now = SystemTime::now();
     assert!(dir.has_next(next.certificate()));
     assert_ne!(dir.tls(now).unwrap().authority(), next.certificate());
-    let beside = dir.next_tls(now).unwrap().unwrap();
+    let beside = dir.next_tls().unwrap().unwrap();
     assert_eq!(beside.authority(), next.certificate());
     dir.settle().unwrap();
     assert_eq!(dir.tls(now).unwrap().authority(), next.certificate());
     assert_eq!(dir.authority().unwrap().pin(), next.pin());
-    assert!(dir.next_tls(now).unwrap().is_none() && !path.join("tls/next").exists());
+    assert!(dir.next_tls().unwrap().is_none() && !path.join("tls/next").exists());
 }
 
 #[test]
@@ -328,9 +345,9 @@ fn certificates_of_another_next_ca_are_deleted_and_a_wrong_key_is_rejected() {
     assert!(!dir.has_next(second.certificate()));
     dir.keep_next(second.certificate()).unwrap();
     assert!(dir.next_authority().unwrap().is_none());
-    assert!(dir.next_tls(now).unwrap().is_none());
+    assert!(dir.next_tls().unwrap().is_none());
     assert!(dir.keep_next_key(first.key()).is_err());
-    let of_first = dir.sign_next(&first, now).unwrap();
-    assert!(dir.keep_next_certificate(&of_first, now).is_err());
+    let of_first = dir.sign_own(&first, now).unwrap();
+    assert!(dir.keep_next_certificate(&of_first).is_err());
     assert!(dir.next_authority().unwrap().is_none());
 }

@@ -49,14 +49,14 @@ impl NodeDir {
     /// Returns PEM.
     pub(super) fn read_key(&self, path: &Path) -> Result<Zeroizing<String>, DirError> {
         let _only_one = self.tls_keys.lock();
-        let text = Zeroizing::new(files::read(path)?);
+        let text = Zeroizing::new(files::read_vital(path)?);
         let Some(sealed) = text.strip_prefix(SEALED) else {
             return Ok(text);
         };
         let unlock = Unlock::Member(self.configuration.id.0, self.sealing_key()?);
         let sealed = hex::decode(sealed.trim()).map_err(io::Error::other);
         let pem = sealed.and_then(|sealed| stream::open_bytes(&sealed, SEALED.as_bytes(), &unlock));
-        let pem = pem.map_err(files::failed("could not decrypt", path))?;
+        let pem = pem.map_err(|_| DirError::damaged(path, "the node key does not decrypt it"))?;
         Ok(Zeroizing::new(pem.expose_text().unwrap_or("").to_owned()))
     }
 
@@ -84,8 +84,7 @@ impl NodeDir {
     }
 
     fn sealing_key(&self) -> Result<&holdfast_seal::NodeKey, DirError> {
-        let key = self.open_node_key();
-        Ok(key.map_err(|error| DirError::NodeKey(Box::new(error)))?)
+        Ok(self.open_node_key()?)
     }
 }
 

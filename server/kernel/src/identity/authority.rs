@@ -10,16 +10,16 @@ use std::{
 };
 
 use holdfast_core::access::root_name;
-use holdfast_proto::{NodeId, NodeName};
+use holdfast_proto::{NodeId, NodeName, time::RELEASED};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
-    Issuer, KeyUsagePurpose, SanType, SerialNumber, string::Ia5String,
+    Issuer, KeyPair, KeyUsagePurpose, SanType, SerialNumber, string::Ia5String,
 };
 use rustls_pki_types::{CertificateDer, pem::PemObject};
 use sha2::{Digest, Sha256};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use super::{KeyError, NodeKey, PublicKey, is_client_name};
+use super::{KeyError, NodeKey, PublicKey, dates, is_client_name};
 
 /// The CA of one cluster: its certificate and its key.
 pub struct CertificateAuthority {
@@ -96,15 +96,22 @@ impl CertificateAuthority {
         name: &str,
         now: SystemTime,
     ) -> Result<Self, AuthorityError> {
-        let mut parameters = parameters(cluster_id, name, now, CA_LIFETIME);
-        parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-        parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+        let parameters = ca_parameters(cluster_id, name, now);
         let certificate = parameters.self_signed(&key.pair).map_err(signing)?;
         Ok(Self {
             certificate: certificate.der().clone(),
             key,
             cluster: cluster_id.to_owned(),
         })
+    }
+
+    /// The CA with this key that has issued a certificate (DER), with a new certificate that is valid at `now`.
+    pub fn signed_again(
+        issued: &[u8],
+        key: NodeKey,
+        now: SystemTime,
+    ) -> Result<Self, AuthorityError> {
+        Self::new(sign_ca_again(issued, &key.pair, now)?, key)
     }
 
     /// Reads a CA from PEM, as [`certificate_pem`](Self::certificate_pem) and [`NodeKey::to_pem`] write it.
@@ -157,16 +164,7 @@ impl CertificateAuthority {
 
     /// Returns whether the CA's certificate is valid at the time `now`.
     pub fn is_valid_at(&self, now: SystemTime) -> bool {
-        let seconds = now
-            .duration_since(SystemTime::UNIX_EPOCH)
-            .unwrap_or_default()
-            .as_secs();
-        let parsed = X509Certificate::from_der(&self.certificate);
-        parsed.is_ok_and(|(_, parsed)| {
-            let validity = parsed.validity();
-            let seconds = i64::try_from(seconds).unwrap_or(i64::MAX);
-            (validity.not_before.timestamp()..validity.not_after.timestamp()).contains(&seconds)
-        })
+        dates::includes(&self.certificate, now)
     }
 
     /// Returns the CA's own certificate in PEM.
@@ -361,6 +359,37 @@ fn address_names(address: &str) -> Result<Vec<SanType>, AuthorityError> {
     )?])
 }
 
+/// Of a CA that is valid from an hour before `now` for ten years.
+pub fn ca_parameters(cluster: &str, common_name: &str, now: SystemTime) -> CertificateParams {
+    let mut parameters = parameters(cluster, common_name, now, CA_LIFETIME);
+    parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    parameters
+}
+
+/// Signs a new certificate for a CA that [`ca_parameters`] has described. Name and key stay, and so do pins and all that the CA
+/// has issued. `issued` is any certificate (DER) of that CA, such as its own.
+pub fn sign_ca_again(
+    issued: &[u8],
+    key: &KeyPair,
+    now: SystemTime,
+) -> Result<CertificateDer<'static>, AuthorityError> {
+    let unreadable = |why: &dyn fmt::Display| AuthorityError::Certificate(why.to_string());
+    let (_, issued) = X509Certificate::from_der(issued).map_err(|error| unreadable(&error))?;
+    let name = issued.issuer();
+    let cluster = name.iter_organization().find_map(|it| it.as_str().ok());
+    let common_name = name.iter_common_name().find_map(|it| it.as_str().ok());
+    let (Some(cluster), Some(common_name)) = (cluster, common_name) else {
+        return Err(unreadable(&"it names no cluster"));
+    };
+    let mut parameters = ca_parameters(cluster, common_name, now);
+    // `now` may be far ahead, and clients with a right clock must still accept the CA.
+    let released = rcgen::date_time_ymd(1970, 1, 1) + RELEASED - CLOCK_TOLERANCE;
+    let start = issued.validity().not_before.to_datetime().max(released);
+    parameters.not_before = parameters.not_before.min(start);
+    Ok(parameters.self_signed(key).map_err(signing)?.der().clone())
+}
+
 pub fn parameters(
     cluster: &str,
     common_name: &str,
@@ -375,9 +404,10 @@ pub fn parameters(
     let since_1970 = now
         .duration_since(SystemTime::UNIX_EPOCH)
         .unwrap_or_default();
-    let now = rcgen::date_time_ymd(1970, 1, 1) + since_1970;
-    parameters.not_before = now - CLOCK_TOLERANCE;
-    parameters.not_after = now + lifetime;
+    // A clock that was never set begins at 1970, and TLS reads no earlier date.
+    let epoch = rcgen::date_time_ymd(1970, 1, 1);
+    parameters.not_before = epoch + since_1970.saturating_sub(CLOCK_TOLERANCE);
+    parameters.not_after = epoch + since_1970 + lifetime;
     parameters.is_ca = IsCa::ExplicitNoCa;
     parameters.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     parameters.use_authority_key_identifier_extension = true;

@@ -74,7 +74,7 @@ mod tests {
         let (key, name) = (NodeKey::generate().unwrap(), "n1".parse().unwrap());
         let public = key.public_key();
         let node = |ca: &CertificateAuthority| ca.sign_node(&name, &public, "h:1", now).unwrap();
-        let tls = NodeTls::load(&ca.certificate_pem(), &to_pem(&node(&ca)), &key, now).unwrap();
+        let tls = NodeTls::load(&ca.certificate_pem(), &to_pem(&node(&ca)), &key).unwrap();
         let content = v1::Generation {
             cluster: cluster.clone(),
             revision: 7,

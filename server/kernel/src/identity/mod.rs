@@ -10,6 +10,7 @@
 //! request. (2) Serial numbers are random. (3) Nothing here reads a clock: the time is an argument.
 
 pub mod authority;
+pub(crate) mod dates;
 pub mod generation;
 pub mod keys;
 pub mod tls;
@@ -133,6 +134,12 @@ pub fn public_key_of(der: &[u8]) -> Result<Bytes, IdentityError> {
     let (_, certificate) = X509Certificate::from_der(der)
         .map_err(|error| IdentityError::Unreadable(error.to_string()))?;
     Ok(Bytes::copy_from_slice(certificate.public_key().raw))
+}
+
+/// Whether two certificates (DER) are those of one CA. A CA that is signed again has other bytes, but keeps its key.
+pub fn is_same_ca(one: &[u8], other: &[u8]) -> bool {
+    let has_same_key = |key| public_key_of(other).is_ok_and(|other| other == key);
+    one == other || public_key_of(one).is_ok_and(has_same_key)
 }
 
 /// Generates a cluster id: 128 random bits as 32 hexadecimal digits.

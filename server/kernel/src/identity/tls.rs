@@ -28,7 +28,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use holdfast_proto::NodeName;
+use holdfast_proto::{NodeName, time::is_unset};
 use rustls::{ClientConfig, ServerConfig, crypto::CryptoProvider, sign::CertifiedKey};
 use rustls_pki_types::{CertificateDer, pem::PemObject};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
@@ -49,7 +49,8 @@ use self::{
 };
 use crate::identity::{
     Identity, IdentityError, NodeKey,
-    authority::{CLOCK_TOLERANCE, LIFETIME, host_of},
+    authority::{LIFETIME, host_of},
+    dates,
 };
 
 /// The other end of a connection: its verified identity (`None`: no certificate), its address (`None`: this process),
@@ -111,42 +112,14 @@ pub enum TlsError {
         /// The node that the certificate should name.
         expected: String,
     },
-    /// The clock is behind the start of the certificate.
-    #[error(
-        "this machine's clock says {now}, but the node's certificate was issued at {made}; \
-         set the clock (for instance with chrony) and start again"
-    )]
-    ClockBehind {
-        /// The time of this machine's clock.
-        now: String,
-        /// When the certificate was issued.
-        made: String,
-    },
-    /// The clock is past the expiry of the CA.
-    #[error(
-        "this machine's clock says {now}, but the cluster CA expires at {end}; \
-         set the clock (for instance with chrony) and start again"
-    )]
-    ClockAhead {
-        /// The time of this machine's clock.
-        now: String,
-        /// When the CA expires.
-        end: String,
-    },
 }
 
 impl NodeTls {
-    /// Loads a node's TLS from the certificates of the CA and the node (PEM), and from the node's key. Checks the
-    /// certificates against `now`, because a wrong clock would otherwise cause unclear handshake errors.
-    pub fn load(
-        authority: &str,
-        certificate: &str,
-        key: &NodeKey,
-        now: SystemTime,
-    ) -> Result<Self, TlsError> {
+    /// Loads a node's TLS from the certificates of the CA and the node (PEM), and from the node's key, whatever their
+    /// dates.
+    pub fn load(authority: &str, certificate: &str, key: &NodeKey) -> Result<Self, TlsError> {
         let authority = read_pem("ca.crt", authority)?;
         let certificate = read_pem("node.crt", certificate)?;
-        check_clock(&authority, &certificate, now)?;
         let identity = Identity::from_certificate(&certificate)?;
         let trust = Trust::new(identity.cluster(), authority.clone()).map_err(mismatch)?;
         let own = certified(&authority, &certificate, key)?;
@@ -236,16 +209,21 @@ impl NodeTls {
         Arc::new(config)
     }
 
-    /// Returns whether the node's certificate needs a renewal: less than a third of its validity remains, or it was signed
-    /// in the future.
+    /// Returns whether the node's certificate needs a renewal: less than a third of its validity remains, or its dates or those
+    /// of the CA exclude `now`. A clock that was never set makes nothing due.
     pub fn is_due(&self, now: SystemTime) -> bool {
         let own = self.own.in_use();
         let [certificate, authority] = &own.cert[..] else {
             return true;
         };
-        let ends_soon = validity(certificate)
-            .is_none_or(|(_, end)| end < seconds(now) + RENEW_BEFORE.as_secs() as i64);
-        ends_soon || (begins_after(certificate, now) && !begins_after(authority, now))
+        let lasts = [now, now + RENEW_BEFORE].map(|time| dates::includes(certificate, time));
+        let is_good = lasts == [true; 2] && dates::includes(authority, now);
+        !is_good && !is_unset(now)
+    }
+
+    /// Returns when the node's certificate was signed.
+    pub(crate) fn signed_at(&self) -> SystemTime {
+        dates::signed_at(&self.own.in_use().cert[0])
     }
 
     /// Returns whether the node's certificate names the host of this address (`HOST:PORT`).
@@ -257,9 +235,10 @@ impl NodeTls {
         names_host(certificate, host)
     }
 
-    /// Replaces the node's certificate by that of `other`.
+    /// Replaces the certificates of the node and of its CA by those of `other`.
     pub fn take_over(&self, other: &Self) {
         self.own.replace(other.own.in_use());
+        self.trust.settle(other.authority.clone());
     }
 
     /// Makes the node also present the certificate of `other`, to clients that name the CA of that certificate.
@@ -308,35 +287,6 @@ fn certified(
     CertifiedKey::from_der(chain, key.private_key(), &provider()).map_err(mismatch)
 }
 
-fn check_clock(
-    authority: &CertificateDer<'_>,
-    certificate: &CertificateDer<'_>,
-    now: SystemTime,
-) -> Result<(), TlsError> {
-    // If the CA is valid, the clock was ahead when the certificate was signed, and the node renews it.
-    let is_behind = begins_after(authority, now);
-    let now = seconds(now);
-    if let Some((start, _)) = validity(certificate)
-        && now < start
-        && is_behind
-    {
-        let made = start + CLOCK_TOLERANCE.as_secs() as i64;
-        return Err(TlsError::ClockBehind {
-            now: utc(now),
-            made: utc(made),
-        });
-    }
-    if let Some((_, end)) = validity(authority)
-        && now > end
-    {
-        return Err(TlsError::ClockAhead {
-            now: utc(now),
-            end: utc(end),
-        });
-    }
-    Ok(())
-}
-
 fn is_signed_by(certificate: &CertificateDer<'_>, authority: &CertificateDer<'_>) -> bool {
     let Ok((_, authority)) = X509Certificate::from_der(authority) else {
         return false;
@@ -368,35 +318,6 @@ fn read_pem(file: &'static str, pem: &str) -> Result<CertificateDer<'static>, Tl
         file,
         problem: error.to_string(),
     })
-}
-
-/// Whether a certificate is not valid yet.
-pub(crate) fn begins_after(certificate: &CertificateDer<'_>, now: SystemTime) -> bool {
-    validity(certificate).is_some_and(|(start, _)| start > seconds(now))
-}
-
-/// Seconds since 1970 from when and until when a certificate is valid.
-fn validity(certificate: &CertificateDer<'_>) -> Option<(i64, i64)> {
-    let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
-    let validity = parsed.validity();
-    Some((
-        validity.not_before.timestamp(),
-        validity.not_after.timestamp(),
-    ))
-}
-
-fn seconds(time: SystemTime) -> i64 {
-    let since = time
-        .duration_since(SystemTime::UNIX_EPOCH)
-        .unwrap_or_default();
-    i64::try_from(since.as_secs()).unwrap_or(i64::MAX)
-}
-
-fn utc(seconds: i64) -> String {
-    x509_parser::time::ASN1Time::from_timestamp(seconds).map_or_else(
-        |_| format!("{seconds} s after 1970"),
-        |time| time.to_string(),
-    )
 }
 
 fn mismatch(error: rustls::Error) -> TlsError {

@@ -76,7 +76,7 @@ impl Rotation {
         };
         let result = match newest.certificate.is_empty() {
             true => self.make(&newest).await,
-            false if self.context.trust.own()[..] == newest.certificate[..] => return true,
+            false if self.context.trust.is_own(&newest.certificate) => return true,
             false => self.take(&state, &newest).await,
         };
         if let Err(why) = result {

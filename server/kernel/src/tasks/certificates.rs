@@ -112,10 +112,12 @@ async fn renew(
     }
     let (dir, tls) = (dir.clone(), tls.clone());
     if dir.holds_authority() {
-        tokio::task::spawn_blocking(move || dir.renew_if_due(&tls, now)).await??;
+        let renewed = tokio::task::spawn_blocking(move || dir.renew_in_use(&tls, now));
+        context.ca.set_current(renewed.await??);
     } else {
-        let certificate = request_certificate(context, generation_in_use(context)).await?;
-        let keep = move || dir.replace_certificate(&tls, &certificate, now);
+        let signed = request_certificate(context, generation_in_use(context)).await?;
+        let certificate = CertificateDer::from(signed.certificate.to_vec());
+        let keep = move || dir.replace_certificate(&tls, &certificate, &signed.ca_certificate);
         tokio::task::spawn_blocking(keep).await??;
     }
     tracing::info!("the node's certificate was renewed");
@@ -126,7 +128,7 @@ async fn renew(
 pub(super) async fn request_certificate(
     context: &NodeContext,
     generation: u64,
-) -> Result<CertificateDer<'static>, CertificateError> {
+) -> Result<peer::RenewCertificateResponse, CertificateError> {
     let mut why = CertificateError::NoVoter;
     for mut voter in context.other_voters() {
         let question = request_within(
@@ -134,11 +136,7 @@ pub(super) async fn request_certificate(
             REQUEST_TIMEOUT,
         );
         match voter.renew_certificate(question).await {
-            Ok(answer) => {
-                return Ok(CertificateDer::from(
-                    answer.into_inner().certificate.to_vec(),
-                ));
-            }
+            Ok(answer) => return Ok(answer.into_inner()),
             Err(refusal) => why = refusal.into(),
         }
     }
@@ -147,10 +145,9 @@ pub(super) async fn request_certificate(
 
 /// Returns the generation of the CA in this node's folder, or 0 if the CA was never rotated.
 fn generation_in_use(context: &NodeContext) -> u64 {
-    let own = context.trust.own();
     context.read(|state| {
         let mut all = state.authorities();
-        let found = all.find(|one| one.certificate[..] == own[..]);
+        let found = all.find(|one| context.trust.is_own(&one.certificate));
         found.map_or(0, |one| one.generation)
     })
 }

@@ -2,8 +2,8 @@
 //!
 //! A clock decides nothing but cluster time, which ages history and ends join tokens. A node vouches for its own
 //! clock to consensus while it is within [`CLOCK_APART_MS`] of most voters' clocks, its own included. Otherwise
-//! cluster time goes on without this clock (see [`holdfast_raft::Clock`]). If too few peers answer, nothing
-//! changes.
+//! cluster time follows the peers if they agree, or goes on without a clock (see [`holdfast_raft::Clock`]). If too few
+//! peers answer, nothing changes. A clock that was never set agrees with none.
 //!
 //! If most clocks agree on a time before cluster time, the leader sets cluster time back.
 
@@ -13,7 +13,9 @@ use std::{
 };
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
-use holdfast_proto::{Backoff, limits::CLOCK_APART_MS, log::v1 as log, peer::v1 as peer};
+use holdfast_proto::{
+    Backoff, limits::CLOCK_APART_MS, log::v1 as log, peer::v1 as peer, time::is_unset,
+};
 use holdfast_raft::PeerNode;
 
 use crate::{
@@ -23,18 +25,18 @@ use crate::{
         clocks::{Verdict, rough, system_time},
         peers::request_within,
     },
-    identity::tls,
 };
 
 /// Compares until the node stops.
 pub(crate) async fn run(context: Arc<NodeContext>) {
     let (mut next_pause, mut behind_since) = (BACKOFF.pauses(), None);
     while !context.closing.is_cancelled() {
-        let verdict = compare(&context).await;
-        context.clocks.note(verdict);
-        match verdict {
-            Verdict::Agrees => correct(&context, &mut behind_since).await,
-            _ => behind_since = None,
+        let (verdict, peers_ms) = compare(&context).await;
+        context.clocks.note(verdict, peers_ms);
+        if verdict == Verdict::Agrees || peers_ms.is_some() {
+            correct(&context, &mut behind_since).await;
+        } else {
+            behind_since = None;
         }
         context.audit.expire_by(context.settled_ms());
         // After a start, peers may not respond yet: retry soon.
@@ -53,8 +55,7 @@ pub(crate) async fn run(context: Arc<NodeContext>) {
 async fn correct(context: &NodeContext, behind_since: &mut Option<Instant>) {
     let (state, to_ms) = (context.replica.store().view(), context.replica.now_ms());
     let behind_ms = state.clock().as_millis().saturating_sub(to_ms);
-    // A time before the creation of the CA is certainly wrong.
-    if behind_ms <= CLOCK_APART_MS || tls::begins_after(&context.trust.own(), system_time(to_ms)) {
+    if behind_ms <= CLOCK_APART_MS {
         *behind_since = None;
         return;
     }
@@ -70,7 +71,8 @@ async fn correct(context: &NodeContext, behind_since: &mut Option<Instant>) {
     }
 }
 
-async fn compare(context: &NodeContext) -> Verdict {
+/// Also returns the time on which most voters agree without this node.
+async fn compare(context: &NodeContext) -> (Verdict, Option<u64>) {
     let status = context.replica.status();
     let voters = &status.voters;
     let is_peer = |node: &&PeerNode| node.id != context.id && voters.contains(&node.id);
@@ -81,16 +83,34 @@ async fn compare(context: &NodeContext) -> Verdict {
         .filter_map(|ahead| async move { ahead })
         .collect()
         .await;
-    judge(ahead_of, voters.len(), voters.contains(&context.id))
+    let wall_ms = context.clocks.wall_ms();
+    let peers_ms = common(&ahead_of, voters.len()).map(|it| wall_ms.saturating_sub_signed(it));
+    let verdict = if is_unset(system_time(wall_ms)) {
+        Verdict::Unset
+    } else {
+        judge(ahead_of, voters.len(), voters.contains(&context.id))
+    };
+    (verdict, peers_ms)
+}
+
+/// One of these differences that is close to those of more than half of `voters`.
+fn common(ahead_ms: &[i64], voters: usize) -> Option<i64> {
+    ahead_ms.iter().copied().find(|one| {
+        let is_near = |other: &&i64| one.abs_diff(**other) <= CLOCK_APART_MS;
+        2 * ahead_ms.iter().filter(is_near).count() > voters
+    })
 }
 
 /// Measures by how many milliseconds this node's clock is ahead of a peer's. The error is at most half
-/// the round trip.
+/// the round trip. `None` also if the peer's clock was never set.
 async fn ahead_of(context: &NodeContext, peer: &PeerNode) -> Option<i64> {
     let mut client = context.peers.client(peer).ok()?;
     let asked_ms = context.clocks.wall_ms();
     let question = request_within(peer::ClockRequest {}, REQUEST_TIMEOUT);
     let answer = client.clock(question).await.ok()?.into_inner();
+    if is_unset(system_time(answer.time_ms)) {
+        return None;
+    }
     let middle_ms = asked_ms.midpoint(context.clocks.wall_ms());
     let apart = i128::from(middle_ms) - i128::from(answer.time_ms);
     Some(i64::try_from(apart).unwrap_or(if apart > 0 { i64::MAX } else { i64::MIN }))
@@ -142,6 +162,13 @@ mod tests {
         assert_eq!(judged(&[-HOUR, 2 * HOUR, -HOUR, 0], 5), behind);
         let either = Verdict::Differs(HOUR);
         assert_eq!(judged(&[HOUR], 2), either, "nobody knows which");
+    }
+
+    #[test]
+    fn peers_give_the_time_only_as_a_majority() {
+        assert_eq!(common(&[HOUR, HOUR + 9], 3), Some(HOUR));
+        assert_eq!(common(&[HOUR, -HOUR], 3), None);
+        assert_eq!(common(&[HOUR], 2), None);
     }
 
     #[test]

@@ -5,6 +5,7 @@
 //!
 //! A replica that finds a member there tells its dialer, so all members can move at once.
 
+mod barring;
 mod replacement;
 mod secrets;
 
@@ -39,7 +40,13 @@ pub(crate) async fn run(context: Arc<NodeContext>) {
     // A folder that runs is no copy any more.
     context.remember(|starts| starts.copy = None);
     if let Some(list) = context.listed.as_ref().map(|listed| &listed.list) {
-        let watching = async { tokio::join!(remember_site(&context, list), watch(&context, list)) };
+        let watching = async {
+            tokio::join!(
+                remember_site(&context, list),
+                watch(&context, list),
+                barring::run(&context, list)
+            )
+        };
         context.closing.run_until_cancelled(watching).await;
     }
 }

@@ -21,6 +21,7 @@ use holdfast_kernel::{
 use holdfast_proto::{
     limits,
     log::v1::{self as log, identity_change::Change},
+    time::is_unset,
     v1,
 };
 use tonic::Status;
@@ -77,9 +78,18 @@ pub(super) async fn renew(
     });
     let is_administrator = rights.allow(Capability::AdminPolicy, Target::Cluster);
     let is_renewable = is_renewable(&before, is_administrator);
+    // The years that a cluster skips when its clock is first set do not count. Until that time has settled, it keeps every
+    // revocation.
+    let settled = state.settled_time();
+    let lived_ms = if is_unset(settled) {
+        settled.as_millis()
+    } else {
+        now_ms
+    };
+    let is_abandoned = lived_ms.saturating_sub(before.expires_at_ms) > limits::RENEWAL_GRACE_MS;
     // A certificate that later ones have displaced from the list may have been revoked.
     if is_renewable
-        && now_ms.saturating_sub(before.expires_at_ms) > limits::RENEWAL_GRACE_MS
+        && is_abandoned
         && (is_listed || known.is_none_or(|known| known.certificates.is_empty()))
     {
         let machine = v1::WaitingMachine {
@@ -89,6 +99,9 @@ pub(super) async fn renew(
             ..v1::WaitingMachine::default()
         };
         return Err(waiting::refuse(context, caller, machine, deadline).await);
+    }
+    if is_renewable && is_abandoned {
+        return Err(refuse("this certificate expired more than 90 days ago"));
     }
     let mut listed = before;
     listed.expires_at_ms = next_expiry(&before, is_renewable, now_ms)?;
@@ -159,12 +172,9 @@ fn next_expiry(
     is_renewable: bool,
     now_ms: u64,
 ) -> Result<u64, Status> {
-    match (is_renewable, now_ms.checked_sub(listed.expires_at_ms)) {
-        (false, Some(_)) => Err(refuse(TEMPORARY)),
-        (true, Some(ago)) if ago > limits::RENEWAL_GRACE_MS => {
-            Err(refuse("this certificate expired more than 90 days ago"))
-        }
-        (true, _) if listed.expires_at_ms < now_ms + listed.validity_ms / 2 => {
+    match is_renewable {
+        false if now_ms >= listed.expires_at_ms => Err(refuse(TEMPORARY)),
+        true if listed.expires_at_ms < now_ms + listed.validity_ms / 2 => {
             Ok(now_ms + listed.validity_ms)
         }
         _ => Ok(listed.expires_at_ms),
@@ -207,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_is_extended_from_half_its_validity_until_the_end_of_the_grace_period() {
+    fn a_certificate_is_extended_from_half_its_validity_on() {
         let on_day = |day, is_renewable| {
             let expiry = next_expiry(
                 &listed(100, v1::Renewal::Allowed),
@@ -216,8 +226,8 @@ mod tests {
             );
             expiry.ok().map(|ms| ms / DAY_MS)
         };
-        let renewable = [49, 51, 190, 191].map(|day| on_day(day, true));
-        assert_eq!(renewable, [Some(100), Some(151), Some(290), None]);
+        let renewable = [49, 51, 190].map(|day| on_day(day, true));
+        assert_eq!(renewable, [Some(100), Some(151), Some(290)]);
         assert_eq!([99, 100].map(|day| on_day(day, false)), [Some(100), None]);
     }
 }

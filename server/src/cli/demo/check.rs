@@ -1,9 +1,6 @@
 //! Checks each node on its own, with local reads.
 
-use std::{
-    collections::BTreeMap,
-    time::{Duration, SystemTime},
-};
+use std::{collections::BTreeMap, time::Duration};
 
 use holdfast_client::{Client, Context, NodeId};
 use holdfast_kernel::identity::{
@@ -213,13 +210,7 @@ impl Nodes {
 fn operator(context: &Context) -> Result<NodeTls, DemoError> {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let key = NodeKey::from_pem(&text(&context.key)).map_err(|error| failed(&error))?;
-    NodeTls::load(
-        &text(&context.ca),
-        &text(&context.cert),
-        &key,
-        SystemTime::now(),
-    )
-    .map_err(|error| failed(&error))
+    NodeTls::load(&text(&context.ca), &text(&context.cert), &key).map_err(|error| failed(&error))
 }
 
 async fn until<T>(otherwise: &str, done: impl Future<Output = T>) -> Result<T, DemoError> {

@@ -1,12 +1,12 @@
 //! Signatures of backups, made with a node's certificate.
 
 use holdfast_kernel::identity::{
-    Identity, SigningIdentity,
+    Identity, SigningIdentity, is_same_ca,
     keys::{KeyError, is_signed_by},
 };
 use holdfast_proto::log::v1::{BackupHeader, BackupSignature};
 use rustls_pki_types::CertificateDer;
-use x509_parser::prelude::{ASN1Time, FromDer, X509Certificate};
+use x509_parser::prelude::{FromDer, X509Certificate};
 
 /// Which signatures of backups are accepted.
 #[derive(Clone, Debug)]
@@ -31,7 +31,8 @@ pub(super) fn sign(
     })
 }
 
-/// Verifies a signature and that the signer is the node in the header.
+/// Verifies a signature and that the signer is the node in the header. Dates would prove nothing, because the signer chooses
+/// the time in the header, and a wrong clock must not cost a backup.
 pub(super) fn verify(
     signature: &BackupSignature,
     digest: &[u8; 32],
@@ -39,7 +40,7 @@ pub(super) fn verify(
     trust: &Trust,
 ) -> Result<(), &'static str> {
     if let Trust::Authority(expected) = trust
-        && expected.as_ref() != &signature.authority[..]
+        && !is_same_ca(expected, &signature.authority)
     {
         return Err(
             "it was signed under another CA: by another cluster, or before the CA was rotated",
@@ -60,11 +61,6 @@ pub(super) fn verify(
         .is_err()
     {
         return Err("the signer's certificate was not issued by that CA");
-    }
-    let seconds = i64::try_from(header.at_ms / 1_000).map_err(|_| "its time makes no sense")?;
-    let at = ASN1Time::from_timestamp(seconds).map_err(|_| "its time makes no sense")?;
-    if !maker.validity().is_valid_at(at) || !authority.validity().is_valid_at(at) {
-        return Err("a certificate was not valid when it was made");
     }
     match Identity::from_certificate(&signature.certificate) {
         Ok(Identity::Node { cluster, name, .. })

@@ -264,7 +264,7 @@ impl Schedule {
         header.revision >= context.generation.revision()
             && !self.predates(backup, shares_at_ms)
             && !lacks_next
-            && signed_under == Some(&context.trust.own()[..])
+            && signed_under.is_some_and(|ca| context.trust.is_own(ca))
     }
 
     async fn scheduled(&self) -> Result<Vec<BackupReader>, BackupError> {

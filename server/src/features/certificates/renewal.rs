@@ -8,6 +8,7 @@ use holdfast_model::certificate::{
     CertificateName, CertificatePart as Part, CertificatePurpose, CertificateSource, service_ca,
 };
 use holdfast_pki::{CertificateChain, CertificateInfo};
+use holdfast_proto::time::is_unset;
 
 use super::stored;
 use crate::features::certificates::signing;
@@ -108,6 +109,12 @@ fn planned(
 /// Whether this is the service CA, and the cluster has created it.
 pub(crate) fn is_own_ca(state: &State, name: &CertificateName) -> bool {
     *name == service_ca() && stored::chain(state, name).is_some_and(|chain| signing::is_own(&chain))
+}
+
+/// Whether the cluster has created this CA, and its dates exclude the time of a clock that was set.
+pub(crate) fn is_misdated(ca: &CertificateChain, now: SystemTime) -> bool {
+    let dates = ca.info().not_before..ca.info().not_after;
+    signing::is_own(ca) && !is_unset(now) && !dates.contains(&now)
 }
 
 /// When the first certificate of a chain expires.

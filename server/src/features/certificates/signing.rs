@@ -8,9 +8,8 @@ use std::time::{Duration, SystemTime};
 use holdfast_model::certificate::KeyAlgorithm;
 use holdfast_pki::{CertificateChain, KeyedCertificate, PrivateKey, RevocationList, Revoked};
 use rcgen::{
-    BasicConstraints, CertificateParams, CertificateRevocationListParams, IsCa, Issuer,
-    KeyIdMethod, KeyPair, KeyUsagePurpose, RevokedCertParams, RsaKeySize, SerialNumber,
-    SigningKey as _,
+    CertificateParams, CertificateRevocationListParams, Issuer, KeyIdMethod, KeyPair,
+    RevokedCertParams, RsaKeySize, SerialNumber, SigningKey as _,
 };
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use x509_cert::der::{Any, Decode as _, Encode as _, asn1::BitString};
@@ -27,13 +26,22 @@ pub(crate) fn create(
     let key = generate(KeyAlgorithm::EcdsaP256)?;
     // Random, so that clients can tell the CAs of two clusters, or a new one from the old one, apart.
     let name = format!("{NAME}{:08x}", rand::random::<u32>());
-    let mut parameters = authority::parameters(cluster, &name, now, LIFETIME);
-    parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-    parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    let certificate = parameters
+    let certificate = authority::ca_parameters(cluster, &name, now)
         .self_signed(&pair(&key)?)
         .map_err(authority::signing)?;
     Ok((certificate.der().clone(), key))
+}
+
+/// The same CA with dates that include `now`. [`create`] must have made it.
+pub(crate) fn sign_again(
+    ca: &KeyedCertificate,
+    now: SystemTime,
+) -> Result<KeyedCertificate, AuthorityError> {
+    let earlier = &ca.chain().certificates()[0];
+    let certificate = authority::sign_ca_again(earlier, &pair(ca.key())?, now)?;
+    let key = PrivateKey::from_der(ca.key().pkcs8()).map_err(unusable)?;
+    let chain = CertificateChain::new(vec![certificate], None).map_err(unusable)?;
+    KeyedCertificate::new(chain, key).map_err(unusable)
 }
 
 /// Whether [`create`] has made this CA.
@@ -105,7 +113,7 @@ pub(crate) fn revocation_list(
     now: SystemTime,
 ) -> Result<RevocationList, AuthorityError> {
     let signer = Signer::of(ca)?;
-    let times = authority::parameters("", "", now, 10 * LIFETIME);
+    let times = authority::parameters("", "", now, LIST_LIFETIME);
     let revoked = revoked.iter().map(|one| RevokedCertParams {
         serial_number: SerialNumber::from_slice(&one.serial),
         revocation_time: rcgen::date_time_ymd(1970, 1, 1)
@@ -226,4 +234,4 @@ fn unusable(error: impl std::fmt::Display) -> AuthorityError {
 
 /// Begins the common name of a CA that a cluster has created.
 const NAME: &str = "Holdfast services ";
-const LIFETIME: Duration = Duration::from_secs(10 * 365 * 24 * 60 * 60);
+const LIST_LIFETIME: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);

@@ -14,7 +14,7 @@ use futures::{StreamExt as _, stream::FuturesUnordered};
 use holdfast_core::{State, TimeJump};
 use holdfast_kernel::{admission::Actor, context::NodeContext, dir::commands::Commands};
 use holdfast_model::certificate::{CertificateName, CertificatePart as Part, service_ca};
-use holdfast_proto::{Backoff, Key, KeyRange, Value};
+use holdfast_proto::{Backoff, Key, KeyRange, Value, time::is_unset};
 use tonic::Status;
 
 use crate::features::certificates::{
@@ -77,6 +77,8 @@ enum Step {
     Sign,
     /// Use the next version.
     Activate,
+    /// Give the cluster's own CA dates that include the present.
+    Redate,
 }
 
 #[derive(Default)]
@@ -106,11 +108,24 @@ impl Renewals {
         let names = stored::names(state);
         self.0
             .retain(|name, progress| progress.is_running || names.contains(name));
+        let ca = stored::chain(state, &service_ca());
+        let is_misdated = ca.is_some_and(|ca| renewal::is_misdated(&ca, now));
+        // The others wait for the CA, or their failures would be reported.
+        let names = if is_misdated {
+            vec![service_ca()]
+        } else {
+            Vec::from_iter(names)
+        };
         let begin = |name: CertificateName| {
             let progress = self.0.entry(name.clone()).or_default();
-            // The replacement of a CA cannot be undone.
-            let now = if name == service_ca() { settled } else { now };
-            let step = progress.step(state, &name, now)?;
+            let step = if name != service_ca() {
+                progress.step(state, &name, now)?
+            } else if is_misdated {
+                progress.is_free().then_some(Step::Redate)?
+            } else {
+                // The replacement of a CA cannot be undone.
+                progress.step(state, &name, settled)?
+            };
             progress.is_running = true;
             Some((name, step))
         };
@@ -129,6 +144,11 @@ impl Renewals {
 }
 
 impl Progress {
+    /// Whether no step runs, and no failed one has to wait.
+    fn is_free(&self) -> bool {
+        !self.is_running && self.retry_at.is_none_or(|at| Instant::now() >= at)
+    }
+
     fn step(&mut self, state: &State, name: &CertificateName, now: SystemTime) -> Option<Step> {
         if self.is_running {
             return None;
@@ -151,7 +171,7 @@ impl Progress {
                 ..Self::default()
             };
         }
-        if self.retry_at.is_some_and(|at| Instant::now() < at) {
+        if !self.is_free() {
             return None;
         }
         if has(name.next(Part::Key)) {
@@ -163,7 +183,8 @@ impl Progress {
         let Renewal::Planned { due, .. } = self.renewal? else {
             return None;
         };
-        (now >= due || superseded::of_certificate(state, name).is_some()).then_some(Step::Renew)
+        let is_due = now >= due && !is_unset(now);
+        (is_due || superseded::of_certificate(state, name).is_some()).then_some(Step::Renew)
     }
 }
 
@@ -190,7 +211,7 @@ async fn take(
     step: &Step,
 ) -> Result<(), String> {
     let answer = match step {
-        Step::Renew | Step::Activate => None,
+        Step::Renew | Step::Activate | Step::Redate => None,
         Step::Sign => {
             let pending = context.read(|state| approval::pending_request(state, name));
             match pending.map_err(said)? {
@@ -206,6 +227,7 @@ async fn take(
     let (certificate, step) = (name.clone(), *step);
     let change = plan::plan(context, move |planner| match (step, answer) {
         (Step::Activate, _) => planner.activate(&certificate),
+        (Step::Redate, _) => planner.sign_ca_again(),
         (_, Some(answer)) => planner.import_answer(&certificate, &answer).map(Some),
         (_, None) => planner.renew_in_time(&certificate).map(Some),
     });

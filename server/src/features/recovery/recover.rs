@@ -133,11 +133,13 @@ impl Recovery {
         })))
     }
 
-    /// Returns whether the cluster needs this recovery. It does not if the node is the only voter already, as after a
-    /// recovery, or if the previous start has called for a recovery too.
+    /// Returns whether the cluster needs this recovery. It does not if the node is the only voter already and has lost
+    /// nothing, as after a recovery, or if the previous start has called for a recovery too.
     pub fn is_needed(&self) -> bool {
         match &self.0 {
-            Plan::Takeover(it) => !it.survivor.is_quorum_with(&[], &it.generations),
+            Plan::Takeover(it) => {
+                it.survivor.log.lacks_entries() || !it.survivor.is_quorum_with(&[], &it.generations)
+            }
             Plan::Separation(..) => true,
             Plan::Repeated(_) => false,
         }
@@ -272,7 +274,7 @@ impl Examined {
         }
         let data = dir.data();
         let workspace = blocking(move || Ok(Workspace::create(&data)?)).await?;
-        let log = Salvaged::open(&workspace.copy(), dir.configuration().id).await?;
+        let log = Salvaged::open(&workspace.copy()).await?;
         Ok(Self {
             state: log.state(),
             log,
@@ -289,7 +291,7 @@ impl Examined {
             at_ms: generation::now().as_millis(),
             scheduled: false,
         };
-        // A backup is valid only with a certificate that is valid.
+        // Rebuilds the certificates if they are damaged.
         self.dir.tls(SystemTime::now())?;
         content.write(&self.dir, path, file)?;
         Ok(self.state.revision())

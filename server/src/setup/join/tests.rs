@@ -50,7 +50,7 @@ impl JoinServer {
             .sign_node(&name, &key.public_key(), &address, now)
             .unwrap();
         let pem = to_pem(&certificate);
-        let tls = NodeTls::load(&self.authority.certificate_pem(), &pem, &key, now).unwrap();
+        let tls = NodeTls::load(&self.authority.certificate_pem(), &pem, &key).unwrap();
         let service = v1::cluster_server::ClusterServer::new(self.clone());
         let connections = incoming(listener, &tls);
         tokio::spawn(

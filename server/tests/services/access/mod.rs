@@ -6,7 +6,7 @@ mod methods;
 mod policy;
 mod streams;
 
-use std::{sync::Arc, time::SystemTime};
+use std::{sync::Arc};
 
 use holdfast_client::{Client, Rule};
 use holdfast_server::{
@@ -59,8 +59,7 @@ impl Credentials {
     }
 
     fn tls(&self, node: &Node) -> Arc<rustls::ClientConfig> {
-        let now = SystemTime::now();
-        let tls = NodeTls::load(&self.authority, &self.certificate, &self.key, now);
+        let tls = NodeTls::load(&self.authority, &self.certificate, &self.key);
         tls.unwrap().client_config(node.name())
     }
 

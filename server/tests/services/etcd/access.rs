@@ -59,13 +59,7 @@ fn of_node(path: &std::path::Path) -> Credentials {
 /// A channel to the etcd API of `node` with this certificate.
 pub(super) fn channel(node: &Node, credentials: &Credentials) -> Channel {
     let key = NodeKey::from_pem(&credentials.key).unwrap();
-    let tls = NodeTls::load(
-        &credentials.authority,
-        &credentials.certificate,
-        &key,
-        SystemTime::now(),
-    )
-    .unwrap();
+    let tls = NodeTls::load(&credentials.authority, &credentials.certificate, &key).unwrap();
     dial(node, tls.client_config(node.name()))
 }
 

@@ -145,6 +145,7 @@ fn parse_body(body: Wire) -> Result<Body, CommandError> {
             member: NodeId(taken.member),
         }),
         Wire::AuthorityRetire(retire) => Body::AuthorityRetire(retire.generation),
+        Wire::SecretBar(bar) => Body::SecretBar(Bytes::copy_from_slice(&bar.digest)),
         Wire::ClusterInit(init) => Body::ClusterInit(Box::new(parse_cluster_init(init)?)),
         Wire::RoleSet(role) => Body::RoleSet(role.try_into()?),
         Wire::RoleCreate(role) => Body::RoleCreate(role.try_into()?),
@@ -345,6 +346,7 @@ fn body_to_wire(body: Body) -> Wire {
         Body::AuthorityRetire(generation) => {
             Wire::AuthorityRetire(wire::AuthorityRetire { generation })
         }
+        Body::SecretBar(digest) => Wire::SecretBar(wire::SecretBar { digest }),
         Body::ClusterInit(init) => Wire::ClusterInit(wire::ClusterInit {
             cluster_id: init.cluster_id.to_string(),
             cluster_name: init.cluster_name.to_string(),

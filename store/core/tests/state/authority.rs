@@ -281,3 +281,30 @@ fn a_sign_in_token_outlasts_only_a_planned_rotation() {
         assert_eq!(store.state.access().is_token_revoked(7), is_revoked);
     }
 }
+
+#[test]
+fn a_replacement_bars_every_secret_until_a_digest_is_stored_and_then_that_one_for_good() {
+    let raise = || Body::ClusterVersion {
+        version: 5,
+        members: [1, 2, 3].map(NodeId).into(),
+    };
+    let barred = |state: &State| [b"old", b"new"].map(|it| state.is_secret_barred(it));
+    for steps in [
+        [raise(), planned("ca", "key")],
+        [planned("ca", "key"), raise()],
+    ] {
+        let mut store = store_with_removed_member();
+        assert_eq!(barred(&store.state), [false, false]);
+        let [first, second] = steps;
+        store.done(first);
+        store.done(second);
+        assert!(store.state.awaits_secret_digest());
+        assert_eq!(barred(&store.state), [true, true]);
+
+        store.done(Body::SecretBar(bytes("old")));
+        let reloaded = State::from_rows(store.state.rows()).unwrap();
+        assert_eq!(reloaded.hash(), store.state.hash());
+        let restored = reloaded.restored(crate::restore::restored_cluster("c-2"));
+        assert_eq!(barred(&restored.unwrap()), [true, false]);
+    }
+}

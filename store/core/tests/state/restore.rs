@@ -32,7 +32,7 @@ fn initialized_store() -> Store {
     store
 }
 
-fn restored_cluster(cluster: &str) -> RestoredCluster {
+pub(crate) fn restored_cluster(cluster: &str) -> RestoredCluster {
     RestoredCluster {
         at: holdfast_proto::Timestamp::default(),
         cluster_id: cluster.into(),
@@ -135,4 +135,29 @@ fn restored_state_round_trips_through_rows() {
 #[test]
 fn state_without_a_cluster_cannot_be_restored() {
     assert!(State::new().restored(restored_cluster("c-2")).is_none());
+}
+
+#[test]
+fn a_reported_revision_is_read_across_restores_unless_it_was_compacted() {
+    let mut store = initialized_store();
+    let second = store.state.revision();
+    store.put("b", "3");
+    store.done(Body::Compact(second));
+    let once = store
+        .state
+        .clone()
+        .restored(restored_cluster("c-2"))
+        .unwrap();
+    let twice = once.clone().restored(restored_cluster("c-3")).unwrap();
+    for state in [once, twice] {
+        let read = |state: &State, revision| {
+            let range = holdfast_proto::KeyRange::prefix("b");
+            let rows = state.range_at(&range, holdfast_proto::Revision::new(revision).unwrap());
+            rows.ok().map(|rows| rows[0].meta.revision.get())
+        };
+        assert_eq!(read(&state, second), None);
+        let across = state.across_restore();
+        assert_eq!(read(&across, second), Some(second));
+        assert_eq!(read(&across, second - 1), None);
+    }
 }

@@ -11,6 +11,8 @@ use std::{
 
 use crate::marker;
 
+/// Within the data folder.
+pub(crate) const FOLDER: &str = "past";
 const FILE: &str = "CONDITION";
 
 /// What the last run left behind.
@@ -26,6 +28,11 @@ pub(crate) struct Condition {
 }
 
 impl Condition {
+    /// That of the history in a node's data folder.
+    pub(crate) fn of_data(data: &Path) -> Option<Self> {
+        Self::read(&data.join(FOLDER))
+    }
+
     pub(crate) fn read(dir: &Path) -> Option<Self> {
         let line = fs::read_to_string(dir.join(FILE)).ok()?;
         let mut words = line.split_whitespace();

@@ -46,6 +46,8 @@ pub(super) struct Batch {
     /// The segment that the records begin, if they begin one.
     pub(super) new_segment: Option<Segment>,
     pub(super) records: Vec<u8>,
+    /// Where in `records` the last one begins, which is a checkpoint with a sync mark.
+    pub(super) mark_at: usize,
     /// Offset in the log at which the records end.
     pub(super) end: u64,
     /// Segments that may be removed once the records are on disk.
@@ -149,6 +151,7 @@ impl LogBuffer {
 
     /// Takes the records that are not written yet, with a sync mark behind them.
     pub(super) fn take_batch(&mut self) -> Batch {
+        let mark_at = self.unwritten.len();
         self.append_checkpoint(Some(SyncMark {
             offset: self.end,
             synced: self.synced,
@@ -159,22 +162,34 @@ impl LogBuffer {
             .map(|last| last.segment.clone());
         Batch {
             new_segment,
+            mark_at,
             records: std::mem::take(&mut self.unwritten),
             end: self.end,
             purged: self.take_purged_segments(),
         }
     }
 
-    /// A segment can be removed when all entries up to its end are purged. The last one always stays.
+    /// A segment can be removed when all entries up to its end are purged. The last one with a file always stays.
     fn take_purged_segments(&mut self) -> Vec<Segment> {
         let mut purged = Vec::new();
         while self.state.purged.is_some()
             && let Some(next) = self.segments.get(1)
+            && next.file.is_some()
             && next.previous_entry <= self.state.purged
         {
             purged.extend(self.segments.pop_front().map(|first| first.segment));
         }
         purged
+    }
+
+    /// The file of a new segment could not be created, so its records continue the segment before it.
+    pub(super) fn abandon(&mut self, new: &Segment) {
+        self.segments.retain(|it| it.segment.start != new.start);
+    }
+
+    /// Offset in the log of the next record.
+    pub(super) fn end(&self) -> u64 {
+        self.end
     }
 
     /// A batch is on disk, in `file`.

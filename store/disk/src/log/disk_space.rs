@@ -1,18 +1,19 @@
-//! Keeps the log from running into a full disk, which would end it for good.
+//! Keeps the log from running into a full disk, which would stall it.
 //!
 //! Entries are admitted before they are proposed, if they fit together with all that was admitted before. Other
 //! programs, quotas and a lack of inodes cannot be foreseen, so a file keeps space in reserve: a write that
-//! does not fit gets that space, and nothing is admitted until the file is back.
+//! does not fit gets a part of that space, and nothing is admitted until the file is whole again.
 
 use std::{
-    fs::{self, File},
+    fs::File,
     io,
     os::unix::fs::FileExt as _,
-    path::{Path, PathBuf},
-    sync::atomic::{AtomicBool, AtomicU64, Ordering},
+    path::Path,
+    sync::atomic::{AtomicU64, Ordering},
     time::{Duration, Instant},
 };
 
+use holdfast_os::reserve::Reserve;
 use parking_lot::Mutex;
 use rustix::{
     fs::{FallocateFlags, fallocate, statvfs},
@@ -22,10 +23,8 @@ use rustix::{
 use super::LogError;
 
 pub(super) struct DiskSpace {
-    /// The file that keeps the reserve.
-    reserve: PathBuf,
+    reserve: Reserve,
     reserve_bytes: u64,
-    has_reserve: AtomicBool,
     budget: Mutex<Budget>,
     /// Admitted and neither written nor discarded yet, bytes.
     pending: AtomicU64,
@@ -41,12 +40,9 @@ struct Budget {
 impl DiskSpace {
     /// For a log in `dir`. Without a reserve, everything is admitted.
     pub(super) fn new(dir: &Path, reserve_bytes: u64) -> Self {
-        let reserve = dir.join(RESERVE);
-        let length = fs::metadata(&reserve).map(|file| file.len());
         Self {
-            reserve,
+            reserve: reserve(dir),
             reserve_bytes,
-            has_reserve: AtomicBool::new(length.is_ok_and(|length| length == reserve_bytes)),
             budget: Mutex::default(),
             pending: AtomicU64::new(0),
         }
@@ -77,18 +73,19 @@ impl DiskSpace {
         }
     }
 
-    /// Gives up the reserve for a write that did not fit. Returns whether there was one.
-    pub(super) fn release(&self) -> bool {
-        let had_reserve = self.has_reserve.swap(false, Ordering::Relaxed);
-        self.budget.lock().measured = None;
-        had_reserve && fs::remove_file(&self.reserve).is_ok()
+    /// Repeats a write that does not fit, in the space of the reserve.
+    pub(super) fn with_reserve<T>(
+        &self,
+        mut write: impl FnMut() -> io::Result<T>,
+    ) -> io::Result<T> {
+        self.reserve
+            .spend(|| write().inspect_err(|_| self.budget.lock().measured = None))
     }
 
     /// What is available, if that is at least `wanted`.
     fn measure(&self, wanted: u64) -> Result<u64, LogError> {
         // Without an answer, the write itself will tell.
-        let dir = self.reserve.parent().unwrap_or(&self.reserve);
-        let Ok(disk) = statvfs(dir) else {
+        let Some(Ok(disk)) = self.reserve.path().parent().map(statvfs) else {
             return Ok(u64::MAX);
         };
         // Some file systems do not count inodes.
@@ -97,10 +94,10 @@ impl DiskSpace {
             return Err(LogError::NoReserve { why });
         }
         let free = disk.f_bavail.saturating_mul(disk.f_frsize);
-        let mut kept = self.reserve_bytes;
-        if !self.has_reserve.load(Ordering::Relaxed) {
-            kept = kept.saturating_mul(2);
-        }
+        let left = self.reserve.bytes();
+        let kept = self
+            .reserve_bytes
+            .saturating_add(self.reserve_bytes.saturating_sub(left));
         let pending = self.pending.load(Ordering::Relaxed);
         let available = free.checked_sub(kept.saturating_add(pending));
         let available =
@@ -110,25 +107,26 @@ impl DiskSpace {
                     free,
                     reserve: self.reserve_bytes,
                 })?;
-        self.restore().map_err(|error| LogError::NoReserve {
+        self.restore(left).map_err(|error| LogError::NoReserve {
             why: error.to_string(),
         })?;
         Ok(available)
     }
 
-    /// Creates the reserve if it is missing.
-    fn restore(&self) -> io::Result<()> {
-        if self.has_reserve.load(Ordering::Relaxed) {
+    /// Brings the reserve from the bytes that are `left` to its full size.
+    fn restore(&self, left: u64) -> io::Result<()> {
+        if left >= self.reserve_bytes {
             return Ok(());
         }
-        let file = File::create(&self.reserve)?;
-        if let Err(error) = occupy(&file, self.reserve_bytes) {
-            drop(fs::remove_file(&self.reserve));
-            return Err(error);
-        }
-        self.has_reserve.store(true, Ordering::Relaxed);
-        Ok(())
+        let mut options = File::options();
+        let file = options.write(true).create(true).open(self.reserve.path())?;
+        occupy(&file, self.reserve_bytes).inspect_err(|_| drop(file.set_len(left)))
     }
+}
+
+/// The reserved space of the node whose data is in `dir`. Its log keeps it filled.
+pub fn reserve(dir: &Path) -> Reserve {
+    Reserve::new(dir.join("reserve"))
 }
 
 fn occupy(file: &File, bytes: u64) -> io::Result<()> {
@@ -147,15 +145,6 @@ fn occupy(file: &File, bytes: u64) -> io::Result<()> {
     }
 }
 
-/// Whether a write failed for lack of space.
-pub(super) fn is_full(error: &io::Error) -> bool {
-    matches!(
-        error.kind(),
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
-    )
-}
-
-const RESERVE: &str = "reserve";
 /// Other programs write to the disk too, so a measurement expires.
 const MAX_AGE: Duration = Duration::from_millis(100);
 /// More than this is never admitted by an earlier measurement, bytes. Measuring costs little next to writing it.

@@ -8,7 +8,7 @@
 
 use std::{fs::File, io, os::unix::fs::FileExt as _, sync::Arc};
 
-use super::disk_space::is_full;
+use holdfast_os::reserve::is_full;
 
 /// An open segment whose records are followed by zeros.
 pub(super) struct PreallocatedFile {

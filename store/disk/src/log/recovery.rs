@@ -7,7 +7,11 @@
 //!
 //! [`SyncMark`]: super::record::SyncMark
 
-use std::{fs, io, path::Path, sync::Arc};
+use std::{
+    fs::{self, File},
+    path::Path,
+    sync::Arc,
+};
 
 use super::{
     LogOptions,
@@ -18,14 +22,20 @@ use super::{
 };
 use crate::error::OpenError;
 
-/// Opens the log in `dir`. Gives its contents and the file that takes the next records.
-pub(super) fn recover(
-    dir: &Path,
-    options: &LogOptions,
-) -> Result<(LogBuffer, PreallocatedFile), OpenError> {
+/// What an earlier process has left, before anything is changed.
+pub(super) struct Found {
+    pub(super) log: LogBuffer,
+    /// The last segment with valid records, and their length.
+    last: Option<(Segment, Arc<File>, u64)>,
+    /// The segments without a valid record, and those that an interrupted purge has left.
+    needless: Vec<Segment>,
+}
+
+/// Reads the log in `dir`, and changes nothing.
+pub(super) fn read_log(dir: &Path, options: &LogOptions) -> Result<Found, OpenError> {
     let mut segments = segment::list(dir).map_err(|error| OpenError::io(dir, "read", error))?;
-    remove_unfinished_flush(&mut segments)?;
-    let obsolete = split_at_gap(&mut segments)?;
+    let (mut needless, last_bytes) = split_off_unfinished_flush(&mut segments)?;
+    needless.extend(split_at_gap(&mut segments)?);
     let start = segments.first().map_or(0, |first| first.start);
     let mut log = LogBuffer::new(
         dir,
@@ -33,20 +43,44 @@ pub(super) fn recover(
         options.segment_bytes as u64,
         options.cache_bytes,
     );
-    let mut last_file = None;
-    for segment in segments {
-        last_file = Some(replay(&mut log, segment)?);
+    let last = segments.pop();
+    for segment in &segments {
+        replay(&mut log, segment, &read(segment)?)?;
     }
+    let last = match last {
+        Some(last) => {
+            let file = replay(&mut log, &last, &last_bytes)?;
+            Some((last, file, last_bytes.len() as u64))
+        }
+        None => None,
+    };
     if !log.is_complete() {
         return Err(OpenError::damaged(dir, "segments are missing"));
     }
-    // What is behind the gap does not need them: a purge was interrupted.
-    remove(dir, &obsolete)?;
-    let last_file = match last_file {
-        Some(file) => file,
-        None => create_first(&mut log, Segment::new(dir, 0))?,
-    };
-    Ok((log, last_file))
+    Ok(Found {
+        log,
+        last,
+        needless,
+    })
+}
+
+impl Found {
+    /// Removes what does not belong to the log in `dir`. Gives its contents and the file that takes the next records.
+    pub(super) fn clean_up(
+        mut self,
+        dir: &Path,
+    ) -> Result<(LogBuffer, PreallocatedFile), OpenError> {
+        segment::remove(&self.needless).map_err(|error| OpenError::io(dir, "removed", error))?;
+        let Some((last, file, length)) = self.last else {
+            let file = create_first(&mut self.log, Segment::new(dir, 0))?;
+            return Ok((self.log, file));
+        };
+        let mut file = PreallocatedFile::new(file, length);
+        // Syncs even if nothing is removed: records that a killed process left in the page cache are in use from now on.
+        let finished = file.finish();
+        finished.map_err(|error| OpenError::io(&last.path, "truncated", error))?;
+        Ok((self.log, file))
+    }
 }
 
 fn create_first(log: &mut LogBuffer, segment: Segment) -> Result<PreallocatedFile, OpenError> {
@@ -57,22 +91,23 @@ fn create_first(log: &mut LogBuffer, segment: Segment) -> Result<PreallocatedFil
     Ok(PreallocatedFile::new(file, 0))
 }
 
-fn replay(log: &mut LogBuffer, segment: Segment) -> Result<PreallocatedFile, OpenError> {
+fn replay(log: &mut LogBuffer, segment: &Segment, bytes: &[u8]) -> Result<Arc<File>, OpenError> {
     let file = segment.open();
     let file = file.map_err(|error| OpenError::io(&segment.path, "opened", error))?;
     let file = Arc::new(file);
-    let bytes = read(&segment)?;
-    let path = segment.path.clone();
-    log.add_segment(segment, Some(Arc::clone(&file)));
-    log.replay(&bytes)
-        .map_err(|(offset, why)| damaged(&path, offset, &why))?;
-    Ok(PreallocatedFile::new(file, bytes.len() as u64))
+    log.add_segment(segment.clone(), Some(Arc::clone(&file)));
+    log.replay(bytes)
+        .map_err(|(offset, why)| damaged(&segment.path, offset, &why))?;
+    Ok(file)
 }
 
-/// Removes what the last flush left if it did not finish, and makes sure that the rest is on disk.
-fn remove_unfinished_flush(segments: &mut Vec<Segment>) -> Result<(), OpenError> {
+/// Splits off the last segments if their first flush did not finish. Also returns the valid records of the last one that stays.
+fn split_off_unfinished_flush(
+    segments: &mut Vec<Segment>,
+) -> Result<(Vec<Segment>, Vec<u8>), OpenError> {
+    let mut unfinished = Vec::new();
     while let Some(last) = segments.last() {
-        let bytes = read(last)?;
+        let mut bytes = read(last)?;
         let valid = valid_length(&bytes);
         let rest = &bytes[valid..];
         if was_synced(rest, last.start + valid as u64) {
@@ -83,21 +118,19 @@ fn remove_unfinished_flush(segments: &mut Vec<Segment>) -> Result<(), OpenError>
             if rest.iter().any(|byte| *byte != 0) {
                 tracing::info!(
                     file = %last.path.display(), bytes = rest.len(),
-                    "removed an unfinished write from the end of the raft log; it was never acknowledged"
+                    "the raft log ends with an unfinished write, which is removed"
                 );
             }
-            return truncate(last, valid as u64)
-                .map_err(|error| OpenError::io(&last.path, "truncated", error));
+            bytes.truncate(valid);
+            return Ok((unfinished, bytes));
         }
         // Before the older segments are purged, a later flush has finished.
         if segments.len() == 1 && last.start > 0 {
             return Err(damaged(&last.path, 0, "its checksum is wrong"));
         }
-        // The segment was created, but its first flush did not finish.
-        remove(&last.path, std::slice::from_ref(last))?;
-        segments.pop();
+        unfinished.extend(segments.pop());
     }
-    Ok(())
+    Ok((unfinished, Vec::new()))
 }
 
 /// The length of the valid records that `bytes` begins with.
@@ -121,14 +154,6 @@ fn was_synced(rest: &[u8], start: u64) -> bool {
         })
 }
 
-/// Syncs even if nothing is removed: records that a killed process left in the page cache are in use
-/// from now on.
-fn truncate(segment: &Segment, length: u64) -> io::Result<()> {
-    let file = segment.open()?;
-    file.set_len(length)?;
-    file.sync_all()
-}
-
 /// Splits off the segments before the last gap. Removing purged segments may leave one if it is
 /// interrupted.
 fn split_at_gap(segments: &mut Vec<Segment>) -> Result<Vec<Segment>, OpenError> {
@@ -147,10 +172,6 @@ fn split_at_gap(segments: &mut Vec<Segment>) -> Result<Vec<Segment>, OpenError> 
 
 fn read(segment: &Segment) -> Result<Vec<u8>, OpenError> {
     fs::read(&segment.path).map_err(|error| OpenError::io(&segment.path, "read", error))
-}
-
-fn remove(path: &Path, segments: &[Segment]) -> Result<(), OpenError> {
-    segment::remove(segments).map_err(|error| OpenError::io(path, "removed", error))
 }
 
 fn damaged(path: &Path, offset: usize, why: &str) -> OpenError {

@@ -23,12 +23,16 @@ impl Segment {
         }
     }
 
-    /// Creates the file. Its name is on disk when this returns.
+    /// Creates the file. Its name is on disk when this returns, and an error leaves no file.
     pub(super) fn create(&self) -> io::Result<File> {
         let mut options = OpenOptions::new();
         let options = options.read(true).write(true).create_new(true);
         let file = options.open(&self.path)?;
-        sync_folder_of(self)?;
+        if let Err(error) = sync_folder_of(self) {
+            // If a loss of power brings it back, it is empty, and the next start removes it.
+            fs::remove_file(&self.path)?;
+            return Err(error);
+        }
         Ok(file)
     }
 

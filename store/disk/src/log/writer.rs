@@ -15,12 +15,14 @@ use std::{
     time::{Duration, Instant},
 };
 
+use holdfast_os::reserve::{is_full, is_shortage};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::{
     FlushCallback, LogError,
     buffer::{Batch, LogBuffer},
-    disk_space::{DiskSpace, is_full},
+    disk_space::DiskSpace,
+    end::EndFile,
     preallocation::PreallocatedFile,
     segment::{self, Segment},
     sync_times::SyncTimes,
@@ -48,6 +50,8 @@ pub(super) struct Queue {
     /// No flush was requested for a while.
     is_idle: bool,
     is_closing: bool,
+    /// Whether a write that does not fit waits for space. It does not once the node stops.
+    waits_for_space: bool,
 }
 
 impl Queue {
@@ -64,6 +68,7 @@ impl Shared {
             flush_requested: false,
             is_idle: false,
             is_closing: false,
+            waits_for_space: true,
         };
         Self {
             dir,
@@ -97,7 +102,12 @@ impl Shared {
         }
     }
 
+    pub(super) fn stop_waiting(&self) {
+        self.queue().waits_for_space = false;
+    }
+
     fn close(&self) {
+        self.stop_waiting();
         self.queue().is_closing = true;
         self.wake.notify_one();
     }
@@ -156,11 +166,13 @@ impl Shared {
 pub(super) fn spawn(
     shared: &Arc<Shared>,
     file: PreallocatedFile,
+    end: EndFile,
     lock: Lock,
 ) -> io::Result<WriterThread> {
     let mut writer = Writer {
         shared: Arc::clone(shared),
         file,
+        end,
         _lock: lock,
     };
     let run = move || {
@@ -197,21 +209,11 @@ impl Drop for WriterThread {
     }
 }
 
-/// Repeats a write that did not fit, in the space of the reserve.
-fn with_reserve<T>(space: &DiskSpace, mut write: impl FnMut() -> io::Result<T>) -> io::Result<T> {
-    match write() {
-        Err(error) if is_full(&error) && space.release() => {
-            tracing::warn!(%error, "the disk is full; the raft log uses its reserve");
-            write()
-        }
-        outcome => outcome,
-    }
-}
-
 struct Writer {
     shared: Arc<Shared>,
     /// The last segment.
     file: PreallocatedFile,
+    end: EndFile,
     /// Released after everything is written.
     _lock: Lock,
 }
@@ -226,17 +228,25 @@ impl Writer {
             *self.shared.flushing_since.lock() = None;
             idle_after = MIN_IDLE_TIME.max(begun.elapsed() * IDLE_FLUSHES);
         }
-        if self.shared.failure().is_none() {
-            // The last mark covers the last flush.
-            let batch = self.shared.queue().log.take_batch();
-            let closed = self
-                .file
-                .write(&batch.records)
-                .and_then(|()| self.file.finish());
-            if let Err(error) = closed {
-                self.shared.fail(&error.to_string());
-            }
+        if self.shared.failure().is_none()
+            && let Err(error) = self.close()
+        {
+            self.shared.fail(&error.to_string());
         }
+    }
+
+    fn close(&mut self) -> io::Result<()> {
+        // The last mark covers the last flush.
+        let batch = self.shared.queue().log.take_batch();
+        let space = &self.shared.disk_space;
+        match space.with_reserve(|| self.file.write(&batch.records)) {
+            // The log is whole without it.
+            Err(error) if is_full(&error) => {}
+            written => written?,
+        }
+        self.file.finish()?;
+        self.end.sync();
+        Ok(())
     }
 
     fn flush(&mut self, batch: &Batch, callbacks: Vec<FlushCallback>) {
@@ -259,18 +269,47 @@ impl Writer {
     }
 
     fn write(&mut self, batch: &Batch) -> io::Result<()> {
-        let space = &self.shared.disk_space;
         if let Some(segment) = &batch.new_segment {
-            // Only the last segment may end with an unfinished write, so this comes first.
-            self.file.finish()?;
-            let file = with_reserve(space, || segment.create())?;
-            self.file = PreallocatedFile::new(Arc::new(file), 0);
+            self.begin(segment)?;
         }
         let begun = Instant::now();
-        with_reserve(space, || self.file.write(&batch.records))?;
+        self.write_when_it_fits(&batch.records)?;
         self.file.sync()?;
         self.shared.sync_times.lock().record(begun, Instant::now());
+        self.end.note(&batch.records[batch.mark_at..]);
         Ok(())
+    }
+
+    /// Without space or a descriptor for the new segment, the present one grows, and the next flush tries again.
+    fn begin(&mut self, segment: &Segment) -> io::Result<()> {
+        // Only the last segment may end with an unfinished write, so this comes first.
+        self.file.finish()?;
+        match segment.create() {
+            Ok(file) => self.file = PreallocatedFile::new(Arc::new(file), 0),
+            Err(error) if is_shortage(&error) => {
+                tracing::debug!(%error, "the raft log continues in its present segment");
+                self.shared.queue().log.abandon(segment);
+            }
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    /// A write that finds no space has a known result, unlike a sync that fails. So it can be repeated.
+    fn write_when_it_fits(&mut self, records: &[u8]) -> io::Result<()> {
+        let mut has_warned = false;
+        loop {
+            let space = &self.shared.disk_space;
+            match space.with_reserve(|| self.file.write(records)) {
+                Err(error) if is_full(&error) && self.shared.queue().waits_for_space => {
+                    if !std::mem::replace(&mut has_warned, true) {
+                        tracing::warn!(%error, "the reserve of the disk is used up; the raft log waits for space");
+                    }
+                    thread::sleep(SPACE_POLL_INTERVAL);
+                }
+                outcome => return outcome,
+            }
+        }
     }
 
     /// Tells everybody who waits for a flush how it ended.
@@ -293,4 +332,5 @@ impl Writer {
 
 /// The log is idle after the time of so many flushes. An earlier flush would delay the next write on a slow disk.
 const IDLE_FLUSHES: u32 = 5;
+const SPACE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const MIN_IDLE_TIME: Duration = Duration::from_millis(10);

@@ -19,7 +19,7 @@ use crate::{
     error::OpenError,
     history::{
         EngineError, HistoryEngine, HistoryRow,
-        folder::{Condition, boot_id},
+        folder::{Condition, FOLDER, boot_id},
         memory::MemoryHistory,
         writer::{HistoryWriter, Rebuild},
     },
@@ -47,16 +47,13 @@ pub(super) fn load(path: &Path) -> Result<Loaded, SnapshotError> {
 
 pub(super) fn open(dir: &Path, options: StoreOptions) -> Result<(Store, Recovered), OpenError> {
     let snapshots = Snapshots::open(dir)?;
-    let (file, loaded) = match newest(&snapshots)? {
+    let (file, loaded) = match newest(&snapshots, &options)? {
         Some((file, loaded)) => (Some(file), Some(loaded)),
         None => (None, None),
     };
     let index = loaded.as_ref().map_or(0, |loaded| loaded.index);
     let history_rows = loaded.as_ref().map_or(0, |loaded| loaded.history_rows);
-    let recovered = Recovered {
-        meta: loaded.as_ref().map(|loaded| loaded.meta.clone()),
-        snapshot_index: index,
-    };
+    let recovered = Recovered::of(loaded.as_ref());
     let state = loaded.map_or_else(State::new, |loaded| loaded.state);
     let (rebuilder, history) = open_history(dir, &options, file.as_ref(), index, history_rows)?;
     let store = Store(Arc::new(Inner {
@@ -80,8 +77,12 @@ pub(super) fn open(dir: &Path, options: StoreOptions) -> Result<(Store, Recovere
 }
 
 /// The newest valid snapshot. If it is not the newest file, the damaged newer ones are renamed, with a
-/// warning. Whether the log reaches back to it is checked by [`Recovered::check`].
-fn newest(snapshots: &Snapshots) -> Result<Option<(SnapshotFile, Loaded)>, OpenError> {
+/// warning. Whether the log reaches back to it is checked by [`Recovered::check`]. Without a valid one, only a whole log
+/// will do.
+pub(super) fn newest(
+    snapshots: &Snapshots,
+    options: &StoreOptions,
+) -> Result<Option<(SnapshotFile, Loaded)>, OpenError> {
     let mut damaged = Vec::new();
     for file in snapshots.list()? {
         match load(&file.path) {
@@ -117,6 +118,15 @@ fn newest(snapshots: &Snapshots) -> Result<Option<(SnapshotFile, Loaded)>, OpenE
             Err(error) => damaged.push((file, error)),
         }
     }
+    if damaged
+        .iter()
+        .all(|(file, _)| Some(file.index) <= options.whole_log_until)
+    {
+        for (bad, error) in damaged.drain(..) {
+            tracing::warn!(%error, "the log is used instead");
+            snapshots.mark_damaged(&bad);
+        }
+    }
     match damaged.into_iter().next() {
         Some((file, SnapshotError::Damaged { why, .. })) => {
             Err(OpenError::damaged(&file.path, why))
@@ -133,7 +143,7 @@ fn open_history(
     index: u64,
     history_rows: u64,
 ) -> Result<(Arc<Rebuilder>, HistoryWriter), OpenError> {
-    let dir = dir.join("past");
+    let dir = dir.join(FOLDER);
     marker::ensure(&dir, Kind::History)?;
     let condition = Condition::read(&dir);
     let mut folder = HistoryFolder {

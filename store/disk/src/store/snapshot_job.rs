@@ -61,7 +61,7 @@ impl SnapshotJob {
             .history
             .flush()
             .map_err(|_| SnapshotError::HistoryNotReady)?;
-        let file = inner.snapshots.publish(temporary, self.index)?;
+        let file = inner.snapshots.publish(&temporary, self.index)?;
         *inner.newest.write() = Some(file.clone());
         let mut folder = inner.folder.lock();
         folder.covered = folder.covered.max(self.index);

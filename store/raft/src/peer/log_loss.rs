@@ -1,6 +1,6 @@
 //! Detects that this node has lost entries that it acknowledged, as after a return to a snapshot of its machine.
 //!
-//! The node cannot know that by itself. The leader records which committed entries each member has acknowledged, and all
+//! The log notices by itself if only its end is lost. Otherwise the node cannot know. The leader records which committed entries each member has acknowledged, and all
 //! members exchange that list, so it outlives the leader. A node whose log is shorter than listed records that on disk.
 //! From then on it votes only for candidates that have those entries, and the leader sends them again.
 

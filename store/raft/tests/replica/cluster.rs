@@ -447,7 +447,7 @@ async fn a_node_without_its_log_does_not_start_under_its_old_id() {
     cluster.kill(wiped).await;
     std::fs::remove_dir_all(cluster.dir(wiped)).unwrap();
     let refused = cluster.try_start(wiped, false).await;
-    assert!(matches!(refused.err(), Some(StartError::Wiped { .. })));
+    assert!(matches!(refused.err(), Some(StartError::Damaged { .. })));
     cluster.stop().await;
 }
 

@@ -8,7 +8,8 @@ use holdfast_server::{
 };
 
 use crate::site::{
-    SECRET, Site, TIMEOUT, color, free_address, in_time, recover, refusal, start, until,
+    OTHER_SECRET, SECRET, Site, TIMEOUT, color, free_address, in_time, recover, refusal, start,
+    until,
 };
 
 #[tokio::test]
@@ -188,10 +189,10 @@ async fn a_restored_replica_accepts_writes_only_after_a_majority_has_joined() {
 }
 
 #[tokio::test]
-async fn a_program_locks_out_a_stolen_replica() {
+async fn a_program_locks_out_a_stolen_replica_and_a_new_secret_admits_its_replacement() {
     let site = Site::new(3);
     let run = |index| start(site.replica(index));
-    let (stolen, second, _third) = tokio::join!(run(0), run(1), run(2));
+    let (stolen, second, third) = tokio::join!(run(0), run(1), run(2));
     let mut context = Context::load(stolen.dir().context().unwrap()).unwrap();
     context.endpoints = site.addresses[1..].to_vec();
     let id = stolen.replica().id();
@@ -212,8 +213,32 @@ async fn a_program_locks_out_a_stolen_replica() {
     })
     .await;
     site.lose_folder(0);
-    let why = in_time(site.replica(0).replace()).await.unwrap_err();
-    assert!(why.to_string().contains("`Embedded::join`"), "{why}");
+    assert_secret_is_barred(&site, 0).await;
+
+    let renewed = |index| site.replica(index).cluster(OTHER_SECRET, &site.addresses);
+    second.shutdown().await;
+    let second = start(renewed(1)).await;
+    third.shutdown().await;
+    let third = start(renewed(2)).await;
+    in_time(renewed(0).replace()).await.unwrap();
+    let first = start(renewed(0)).await;
+    first.client().put("color", "red").await.unwrap();
+    assert_eq!(color(&second).await, "red");
+
+    drop((first, second, third));
+    site.lose_folder(0);
+    site.lose_folder(2);
+    recover(&renewed(1)).await;
+    let survivor = start(site.replica(1)).await;
+    assert_secret_is_barred(&site, 2).await;
+    survivor.shutdown().await;
+    let _survivor = start(renewed(1)).await;
+    assert_eq!(color(&start(renewed(2)).await).await, "red");
+}
+
+async fn assert_secret_is_barred(site: &Site, index: usize) {
+    let why = in_time(site.replica(index).replace()).await.unwrap_err();
+    assert!(why.to_string().contains("new cluster secret"), "{why}");
 }
 
 async fn assert_refuses_writes(client: &Client) {

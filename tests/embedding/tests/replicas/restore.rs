@@ -4,7 +4,7 @@ use std::{fs, path::PathBuf};
 
 use holdfast_server::node::Node;
 
-use crate::site::{RECOVERY_SECRET, Site, color, start};
+use crate::site::{OTHER_SECRET, RECOVERY_SECRET, Site, color, refusal, start};
 
 async fn backup_with(node: &Node, color: &str) -> PathBuf {
     let client = node.client();
@@ -48,4 +48,47 @@ async fn a_restored_folder_refuses_another_backup() {
     site.lose_folder(0);
     replica.restore(&blue).await.unwrap();
     assert_eq!(color(&start(replica).await).await, "blue");
+}
+
+#[tokio::test]
+async fn only_a_damaged_folder_is_moved_aside_and_only_for_a_backup_that_opens() {
+    let site = Site::new(1);
+    let replica = site.replica(0).recovery_secret(RECOVERY_SECRET);
+    let node = start(replica.clone()).await;
+    let red = backup_with(&node, "red").await;
+    node.shutdown().await;
+    let (aside, key) = (
+        site.dir(0).join("damaged-1"),
+        site.dir(0).join("keyring/node.key"),
+    );
+
+    let stranger = site.replica(0).cluster(OTHER_SECRET, &site.addresses);
+    assert!(stranger.replace().await.is_ok() && !aside.exists());
+    assert!(replica.restore(&red).await.is_err() && !aside.exists());
+
+    let whole = fs::read(&key).unwrap();
+    for length in [0, 5, whole.len() / 2, whole.len() - 1] {
+        fs::write(&key, &whole[..length]).unwrap();
+        let why = refusal(replica.clone()).await;
+        assert!(
+            why.contains("node.key is damaged") && why.contains("`Embedded::restore`"),
+            "{why}"
+        );
+    }
+    // The only replica of a list would found an empty cluster.
+    assert!(replica.replace().await.is_err() && !aside.exists());
+    let other_key = site.replica(0).recovery_secret(OTHER_SECRET);
+    assert!(other_key.restore(&red).await.is_err() && !aside.exists());
+
+    // The file moves with the rest.
+    for _ in 0..2 {
+        replica.restore(&red).await.unwrap();
+        assert_eq!(color(&start(replica.clone()).await).await, "red");
+    }
+    assert!(
+        aside
+            .join("backups")
+            .join(red.file_name().unwrap())
+            .is_file()
+    );
 }

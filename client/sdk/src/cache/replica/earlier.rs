@@ -69,7 +69,7 @@ impl EarlierStates {
         states.filter(move |state| reached.is_some_and(|reached| state.view.changed() > reached))
     }
 
-    /// Deletes the states that a majority does not know, as after a return to older data. Their revisions would outrank newer ones.
+    /// Sets aside the states that a majority does not know, as after a return to older data. Their revisions would outrank newer ones.
     pub(crate) async fn forget_ended_history(&mut self, mirror: &Mirror) {
         if !mirror.is_confirmed() {
             return;
@@ -78,7 +78,7 @@ impl EarlierStates {
         let ended: Vec<_> = self.states.extract_if(.., has_ended).collect();
         for (name, state) in ended {
             self.slots
-                .change(move |slots| slots.reduce(name, &state, None))
+                .change(move |slots| slots.set_aside(name, &state))
                 .await;
         }
     }
@@ -189,7 +189,8 @@ impl Search<'_> {
             Candidate::Reported(0) => SavedState::new(0, &[], std::iter::empty()),
             Candidate::Reported(revision) => {
                 let prefixes = [self.prefix.to_owned()];
-                let read = SavedState::read(self.client, &prefixes, revision, self.reason).await;
+                let read =
+                    SavedState::read_reported(self.client, &prefixes, revision, self.reason).await;
                 if let Err(error) = &read {
                     tracing::warn!(revision, %error, "cannot read the state that another instance has kept");
                 }

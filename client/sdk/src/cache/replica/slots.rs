@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    fs, io,
     path::PathBuf,
     sync::Arc,
 };
@@ -194,6 +195,22 @@ impl Slots {
         }
         drop(slots);
         self.write(name);
+    }
+
+    /// Empties a slot whose state the cluster has lost. Its file stays under another name, because it may be the last copy. Call
+    /// it within [`Self::change`].
+    pub(super) fn set_aside(&self, name: SlotName, lost: &SavedState) {
+        let (path, revision) = (self.path(name), lost.revision());
+        let kept = path.with_extension(format!("{revision}.lost"));
+        match fs::rename(&path, &kept) {
+            Ok(()) => tracing::error!(
+                revision, file = %kept.display(),
+                "the cluster has lost settings that this replica had; their cache stays in this file"
+            ),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => return tracing::warn!(%error, "a cache cannot be set aside"),
+        }
+        self.reduce(name, lost, None);
     }
 
     pub(super) fn path(&self, name: SlotName) -> PathBuf {

@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 use holdfast_proto::{Key, Revision, Value, limits, v1};
 use holdfast_seal::SecretType;
 
-use super::{Revealed, SecretSize, SecretsClient, into_secret};
+use super::{Requester, Revealed, SecretSize, SecretsClient, into_secret};
 use crate::{
     Consistency, Entry, ReadError, Reason, RevealOptions,
     error::Failure,
@@ -75,18 +75,22 @@ impl SecretsClient {
         K: TryInto<Key>,
         K::Error: fmt::Display,
     {
-        self.reveal_sized(&read::parse_key(key)?, options, SecretSize::Unknown, false)
-            .await
+        self.reveal_sized(
+            &read::parse_key(key)?,
+            options,
+            SecretSize::Unknown,
+            Requester::Caller,
+        )
+        .await
     }
 
-    /// Refuses with [`Reason::TooLarge`] if a secret is not as small as expected. With `by_local_policy`, a node denies
-    /// access without asking a quorum.
+    /// Refuses with [`Reason::TooLarge`] if a secret is not as small as expected.
     pub(crate) fn reveal_sized<'a>(
         &'a self,
         key: &'a Key,
         options: RevealOptions,
         size: SecretSize,
-        by_local_policy: bool,
+        requester: Requester,
     ) -> BoxFuture<'a, Result<Revealed, ReadError>> {
         Box::pin(async move {
             let request = v1::RevealRequest {
@@ -94,7 +98,11 @@ impl SecretsClient {
                 revision: options.revision.map_or(0, Revision::get),
                 reason: options.reason,
                 reason_is_generated: false,
-                by_local_policy,
+                by_local_policy: requester
+                    == Requester::Mirror {
+                        by_local_policy: true,
+                    },
+                for_mirror: requester != Requester::Caller,
                 only_if_small: size == SecretSize::Small,
                 consistency: match options.consistency {
                     Consistency::Linearizable => v1::Consistency::Linearizable,

@@ -106,7 +106,11 @@ pub(super) async fn join(
             context.cluster
         )));
     }
-    check_clock(request.node_time_ms, context.replica.now_ms())?;
+    let digest = TokenDigest::from_bytes(token.digest());
+    // Nobody is there to correct the clock of a listed replica, and the wrong one may be that of this node.
+    if !listed::has_token(context, digest, &request.address) {
+        check_clock(request.node_time_ms, context.replica.now_ms())?;
+    }
     let name = parse_name(&request.name)?;
     let public_key = PublicKey::from_request(&request.certificate_request).map_err(invalid)?;
     // Signed first, so that an invalid address is detected before the token is consumed. The certificate
@@ -121,7 +125,6 @@ pub(super) async fn join(
         public_key: public_key.der().clone(),
     });
     let author = format!("node/{name}");
-    let digest = TokenDigest::from_bytes(token.digest());
     listed::prepare_join(context, digest, &request.address, &public_key, deadline).await?;
     // Everyone can call this method, so only callers with a valid token are recorded.
     context.barrier(deadline).await?;

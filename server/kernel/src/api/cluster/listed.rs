@@ -1,13 +1,13 @@
 //! Admits embedded replicas that derive their join tokens from a shared secret and a list of addresses.
 //!
 //! An address joins if it has no member: at first, after an ordinary removal, and after a recovery or a restore. It replaces its
-//! member only if the replica that answers there asks for it. A compromised member knows the secret, so the secret admits nobody
+//! member only if the replica that answers there asks for it. A compromised member knows the secret, so that secret admits nobody
 //! after the cluster CA was replaced.
 
 use std::{sync::atomic::Ordering, time::Instant};
 
 use bytes::Bytes;
-use holdfast_core::{Member, State, TokenDigest};
+use holdfast_core::{Member, TokenDigest};
 use holdfast_proto::{NodeId, log::v1 as log, v1};
 use tonic::Status;
 
@@ -36,8 +36,8 @@ pub(super) async fn prepare_join(
     let Some(list) = context.listed.as_ref().map(|listed| &listed.list) else {
         return Ok(());
     };
-    let has_token = |listed: &&String| list.token_digests(listed).contains(&digest);
-    let Some(listed_address) = list.addresses.iter().find(has_token) else {
+    let is_its = |listed: &&String| has_token(context, digest, listed);
+    let Some(listed_address) = list.addresses.iter().find(is_its) else {
         return Ok(());
     };
     if listed_address != address {
@@ -48,10 +48,10 @@ pub(super) async fn prepare_join(
         context.barrier(deadline).await?;
     }
     let state = context.replica.store().view();
-    if has_replaced_ca(&state) {
+    if state.is_secret_barred(&list.secret_digest()) {
         return Err(Reason::NotPossible.status(
-            "the cluster CA was replaced, so the shared secret admits no replica; pass a token of `kvctl member token` to \
-             `kvd join` (a program passes one of `client.cluster().create_token` to `Embedded::join`)",
+            "the cluster CA was replaced, so this cluster secret admits no replica any more; restart the other replicas with a \
+             new cluster secret, and give that one to this replica too",
         ));
     }
     if context.is_removed(key.der()) {
@@ -82,11 +82,15 @@ pub(super) async fn prepare_join(
     Ok(())
 }
 
+/// Whether this is the token that the secret gives to a listed address.
+pub(super) fn has_token(context: &NodeContext, digest: TokenDigest, address: &str) -> bool {
+    let listed = context.listed.as_ref();
+    listed.is_some_and(|listed| listed.list.token_digests(address).contains(&digest))
+}
+
 /// Remembers a member that has joined with the secret.
 pub(super) fn note_join(context: &NodeContext, digest: TokenDigest, address: &str, id: u64) {
-    if let Some(listed) = &context.listed
-        && listed.list.token_digests(address).contains(&digest)
-    {
+    if has_token(context, digest, address) {
         context.remember(|starts| starts.by_secret.extend([id]));
     }
 }
@@ -148,8 +152,9 @@ pub(super) async fn allow_return(
     deadline: Instant,
 ) -> Result<(), Status> {
     let digest = context.read(|state| {
-        let member = state.member(id).filter(|_| !has_replaced_ca(state))?;
         let list = &context.listed.as_ref()?.list;
+        let is_barred = state.is_secret_barred(&list.secret_digest());
+        let member = state.member(id).filter(|_| !is_barred)?;
         list.token_digests(&member.address).first().copied()
     });
     match digest {
@@ -188,10 +193,6 @@ fn is_registered(context: &NodeContext, digest: TokenDigest) -> bool {
             .token(digest)
             .is_some_and(|it| it.expires.as_millis() > now_ms)
     })
-}
-
-fn has_replaced_ca(state: &State) -> bool {
-    state.authorities().next().is_some()
 }
 
 const FIRST_JOIN_MS: u64 = 60 * 60 * 1_000;

@@ -20,7 +20,7 @@ pub(super) async fn status(
         let in_use = trusted.next().map(|one| one.certificate.clone());
         (in_use, state.next_authority().cloned())
     });
-    let in_use = match in_use {
+    let in_use = match in_use.filter(|stored| !context.trust.is_own(stored)) {
         Some(certificate) => to_pem(&certificate.to_vec().into()),
         None => to_pem(&context.trust.own()),
     };

@@ -8,7 +8,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use holdfast_core::{Authority, Role, RotationCause, State, access::EMBEDDED};
+use holdfast_core::{Authority, Role, RotationCause, State};
 use holdfast_proto::{NodeId, Timestamp, log::v1 as log, v1};
 use tonic::Status;
 
@@ -16,7 +16,7 @@ use super::statuses;
 use crate::{
     access::Caller,
     admission::Body,
-    context::NodeContext,
+    context::{NodeContext, deadline},
     gate::ca_rotation,
     identity::{Identity, PublicKey, authority::to_pem, tls::CertificateStatus},
     status::{Reason, invalid},
@@ -51,9 +51,12 @@ pub(super) async fn start(
     caller: &Caller,
     deadline: Instant,
 ) -> Result<(), Status> {
+    // The state compares bytes, and this node may have signed its CA again.
+    let stored = context.read(|state| Some(state.authorities().next_back()?.certificate.clone()));
+    let stored = stored.filter(|stored| context.trust.is_own(stored));
     let body = Body::AuthorityWanted(log::AuthorityWanted {
         member: member.map_or(0, |member| member.0),
-        replaces: Bytes::copy_from_slice(&context.trust.own()),
+        replaces: stored.unwrap_or_else(|| Bytes::copy_from_slice(&context.trust.own())),
         public_key: caller.verified().public_key.clone(),
     });
     context
@@ -61,7 +64,12 @@ pub(super) async fn start(
         .await?;
     tracing::info!(?member, "starting a rotation of the cluster CA");
     // A follower applies the entry after the leader has answered.
-    context.barrier(deadline).await
+    context.barrier(deadline).await?;
+    // The operator may restart the replicas with a new secret as soon as this returns.
+    while context.listed.is_some() && context.read(State::awaits_secret_digest) {
+        deadline::pause(deadline, deadline::too_late()).await?;
+    }
+    Ok(())
 }
 
 /// Waits until every reachable member has adopted the CA of this generation, and issues a certificate of it
@@ -287,8 +295,7 @@ pub(super) async fn retire(
     };
     context.trust.follow(&context.replica.store().view());
     // The program of an embedded replica needs no certificate, so it cannot lose its access.
-    let is_embedded = **caller.author() == *EMBEDDED && caller.certificate().is_none();
-    if !is_embedded && !context.trust.is_by(caller.verified().by, &next.certificate) {
+    if !caller.is_embedded() && !context.trust.is_by(caller.verified().by, &next.certificate) {
         return Err(Reason::NotAllowed.status(
             "retiring the old CA requires a certificate of the new one, so that nobody loses access; \
              renew the context first: `kvctl ca replace`",

@@ -11,10 +11,11 @@ use holdfast_proto::{NodeId, Timestamp, limits::CLOCK_APART_MS};
 use rustls_pki_types::{CertificateDer, UnixTime};
 use std::time::{Duration, Instant};
 
-use super::{Peer, validity};
+use super::Peer;
 use crate::identity::{
     Identity,
     authority::{CLOCK_TOLERANCE, LIFETIME, MEMBER, TEMPORARY},
+    dates::validity,
 };
 
 /// A client's certificate that a known CA has signed.
@@ -120,20 +121,6 @@ impl ConnectionExpiry {
                 .get_or_insert_with(Instant::now)
                 .elapsed()
                 > JUMP_TIMEOUT
-    }
-}
-
-/// The time at which to verify a certificate: now, or for a client the nearest time at which it is valid.
-pub(super) fn verification_time(der: &CertificateDer<'_>, now: UnixTime) -> UnixTime {
-    let seconds = now.as_secs().cast_signed();
-    let nearest =
-        validity(der).and_then(|(start, end)| u64::try_from(seconds.max(start).min(end)).ok());
-    let is_client = || matches!(Identity::from_certificate(der), Ok(Identity::Client { .. }));
-    match nearest {
-        Some(nearest) if nearest != now.as_secs() && is_client() => {
-            UnixTime::since_unix_epoch(Duration::from_secs(nearest))
-        }
-        _ => now,
     }
 }
 

@@ -26,13 +26,7 @@ pub(super) fn node(authority: &CertificateAuthority, name: &str, now: SystemTime
     let certificate = authority
         .sign_node(&name.parse().unwrap(), &key.public_key(), ADDRESS, now)
         .unwrap();
-    NodeTls::load(
-        &authority.certificate_pem(),
-        &to_pem(&certificate),
-        &key,
-        SystemTime::now(),
-    )
-    .unwrap()
+    NodeTls::load(&authority.certificate_pem(), &to_pem(&certificate), &key).unwrap()
 }
 
 /// One handshake over loopback: what the client made of it, and whom the server saw.
@@ -108,13 +102,7 @@ async fn a_client_certificate_is_rejected_for_a_node() {
     let certificate = authority
         .sign_client("admin", &key.public_key(), SystemTime::now())
         .unwrap();
-    let admin = NodeTls::load(
-        &authority.certificate_pem(),
-        &to_pem(&certificate),
-        &key,
-        SystemTime::now(),
-    )
-    .unwrap();
+    let admin = NodeTls::load(&authority.certificate_pem(), &to_pem(&certificate), &key).unwrap();
     let one = node(&authority, "n1", SystemTime::now());
     let (met, _) = meet(
         admin.server_config(),
@@ -208,35 +196,6 @@ async fn connections_use_tls_1_3_and_hybrid_key_exchange() {
 }
 
 #[test]
-fn a_wrong_clock_is_reported_when_certificates_are_loaded() {
-    let authority = cluster("c1");
-    let key = NodeKey::generate().unwrap();
-    let now = SystemTime::now();
-    let certificate = authority
-        .sign_node(&"n1".parse().unwrap(), &key.public_key(), ADDRESS, now)
-        .unwrap();
-    let load = |at| {
-        NodeTls::load(
-            &authority.certificate_pem(),
-            &to_pem(&certificate),
-            &key,
-            at,
-        )
-    };
-    let behind = load(SystemTime::UNIX_EPOCH).err().unwrap().to_string();
-    assert!(
-        behind.contains("1970") && behind.contains("set the clock"),
-        "{behind}"
-    );
-    let ahead = load(now + Duration::from_secs(20 * 365 * 24 * 3600))
-        .err()
-        .unwrap()
-        .to_string();
-    assert!(ahead.contains("set the clock"), "{ahead}");
-    assert!(load(now - Duration::from_secs(60)).is_ok());
-}
-
-#[test]
 fn a_certificate_is_due_for_renewal_in_its_last_third() {
     let authority = cluster("c1");
     let now = SystemTime::now();
@@ -259,11 +218,11 @@ fn a_key_that_does_not_match_the_certificate_is_rejected() {
         .unwrap();
     let pem = to_pem(&certificate);
     assert!(matches!(
-        NodeTls::load(&authority.certificate_pem(), &pem, &other, now),
+        NodeTls::load(&authority.certificate_pem(), &pem, &other),
         Err(TlsError::Mismatch(_))
     ));
     assert!(matches!(
-        NodeTls::load(&authority.certificate_pem(), "half", &key, now),
+        NodeTls::load(&authority.certificate_pem(), "half", &key),
         Err(TlsError::Unreadable {
             file: "node.crt",
             ..

@@ -27,8 +27,8 @@ use rustls::{
 use rustls_pki_types::{CertificateDer, UnixTime};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use super::{Peer, client, provider, signature, verify::verify_chain};
-use crate::identity::{CaPin, Identity};
+use super::{Peer, provider, signature, verify::verify_chain};
+use crate::identity::{CaPin, Identity, dates::verification_time, is_same_ca};
 
 /// Why the certificate at the other end of a connection is trusted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -115,7 +115,7 @@ impl Trust {
             place.extend(root(&authority.certificate));
         }
         let own = self.own.load_full();
-        let is_own = |root: &Root| root.certificate == *own;
+        let is_own = |root: &Root| is_same_ca(&root.certificate, &own);
         if !trusted.iter().chain(&retired).any(is_own) {
             trusted.extend(Root::new(CertificateDer::clone(&own)));
         }
@@ -126,7 +126,7 @@ impl Trust {
         };
         let mut view = View::new(trusted, retired);
         view.old_ca = before.and_then(of_generation).and_then(|old| {
-            let of_it = |root: &&Root| root.certificate[..] == old.certificate[..];
+            let of_it = |root: &&Root| is_same_ca(&root.certificate, &old.certificate);
             view.trusted.iter().find(of_it).map(|root| root.pin)
         });
         let planned = state.next_authority().filter(|next| {
@@ -194,7 +194,7 @@ impl Trust {
         verify_chain(end_entity, intermediates, &view.roots, now)
     }
 
-    /// The CA in the node's folder was replaced.
+    /// The CA in the node's folder was replaced, or signed again.
     pub(super) fn settle(&self, own: CertificateDer<'static>) {
         self.own.store(Arc::new(own));
     }
@@ -202,6 +202,11 @@ impl Trust {
     /// The certificate of the CA in the node's folder.
     pub fn own(&self) -> Arc<CertificateDer<'static>> {
         self.own.load_full()
+    }
+
+    /// Whether this certificate (DER) is one of the CA in the node's folder.
+    pub fn is_own(&self, certificate: &[u8]) -> bool {
+        is_same_ca(&self.own.load(), certificate)
     }
 
     /// The id of the cluster.
@@ -214,7 +219,7 @@ impl Trust {
         let view = self.view.load();
         let mut trusted = view.trusted.iter();
         trusted.any(|root| {
-            root.certificate[..] == *certificate && source == TrustSource::Authority(root.pin)
+            is_same_ca(&root.certificate, certificate) && source == TrustSource::Authority(root.pin)
         })
     }
 
@@ -328,7 +333,7 @@ impl ClientCertVerifier for ClientVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let time = client::verification_time(end_entity, now);
+        let time = verification_time(end_entity, now);
         self.0.source(end_entity, intermediates, time)?;
         Ok(ClientCertVerified::assertion())
     }

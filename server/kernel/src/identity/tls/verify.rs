@@ -23,7 +23,7 @@ use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::{Trust, provider, signature};
-use crate::identity::{CaPin, Identity};
+use crate::identity::{CaPin, Identity, dates::verification_time};
 
 /// Decides whether a server is the expected one.
 pub trait Check: fmt::Debug + Send + Sync {
@@ -291,7 +291,8 @@ pub(super) fn verify_chain(
 ) -> Result<(), Error> {
     let parsed = ParsedCertificate::try_from(end_entity)?;
     let algorithms = provider().signature_verification_algorithms.all;
-    verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, now, algorithms)
+    let time = verification_time(end_entity, now);
+    verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, time, algorithms)
 }
 
 fn identity(certificate: &CertificateDer<'_>) -> Result<Identity, Error> {

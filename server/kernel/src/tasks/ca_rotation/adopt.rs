@@ -79,14 +79,17 @@ impl Rotation {
     /// Returns TLS settings with a certificate of the next CA.
     async fn certified(&self, generation: u64) -> Result<NodeTls, CertificateError> {
         let now = self.context.now();
-        if let Some(tls) = self.on_disk(move |dir| dir.next_tls(now)).await? {
+        if let Some(tls) = self.on_disk(NodeDir::next_tls).await? {
             return Ok(tls);
         }
         let certificate = match self.context.ca.next(generation) {
-            Some(next) => self.on_disk(move |dir| dir.sign_next(&next, now)).await?,
-            None => request_certificate(&self.context, generation).await?,
+            Some(next) => self.on_disk(move |dir| dir.sign_own(&next, now)).await?,
+            None => {
+                let signed = request_certificate(&self.context, generation).await?;
+                signed.certificate.to_vec().into()
+            }
         };
-        self.on_disk(move |dir| dir.keep_next_certificate(&certificate, now))
+        self.on_disk(move |dir| dir.keep_next_certificate(&certificate))
             .await
     }
 

@@ -12,7 +12,7 @@ use holdfast_proto::Value;
 use tonic::Status;
 
 use super::{Change, Planner, put_pair, stored};
-use crate::features::certificates::signing;
+use crate::features::certificates::{renewal, signing};
 
 impl Planner<'_> {
     /// The CA that signs, and whether it is new. One is created only for the first certificate, because clients would
@@ -20,6 +20,12 @@ impl Planner<'_> {
     pub(super) fn signer(&self) -> Result<(KeyedCertificate, bool), Status> {
         let name = service_ca();
         if let Some(ca) = self.pair(&name.key(Part::Certificate))? {
+            // The leader signs it again within a second.
+            if renewal::is_misdated(ca.chain(), self.now) {
+                return Err(Reason::NoQuorum.status(format!(
+                    "{name} is being signed again, because a clock was wrong; nothing was changed, retry in a moment"
+                )));
+            }
             ca.chain().check(self.now).map_err(invalid)?;
             return Ok((ca, false));
         }
@@ -83,6 +89,32 @@ impl Planner<'_> {
                 &CertificateSettings::new(Purpose::Ca, Source::Issue),
             ),
         }
+    }
+
+    /// Gives the cluster's own CA and its revocation list dates that include the present. `None` if it has such dates.
+    pub(crate) fn sign_ca_again(&self) -> Result<Option<Change>, Status> {
+        let name = service_ca();
+        let ca = self.pair(&name.key(Part::Certificate))?;
+        let Some(old) = ca.filter(|ca| renewal::is_misdated(ca.chain(), self.now)) else {
+            return Ok(None);
+        };
+        let ca = signing::sign_again(&old, self.now).map_err(invalid)?;
+        let mut change = Change::new(self.state, &name);
+        let mut others = self.valid(stored::trusted(self.state, &name));
+        others.retain(|other| other.certificates() != old.chain().certificates());
+        let trusted = bundle([ca.chain()].into_iter().chain(&others));
+        change.put(name.key(Part::Certificate), trusted);
+
+        change.requires_same(self.state, &name.key(Part::Revocations));
+        let mut lists = stored::revocations(self.state).map_err(invalid)?;
+        let is_its = |list: &&mut RevocationList| list.is_of(&ca.chain().certificates()[0]);
+        if let Some(list) = lists.iter_mut().find(is_its) {
+            let number = self.state.revision();
+            *list = signing::revocation_list(&ca, list.revoked(), number, self.settled)
+                .map_err(invalid)?;
+            put_lists(&mut change, &lists);
+        }
+        Ok(Some(change))
     }
 
     /// Creates the CA that will sign later, and lets clients trust it already.

@@ -6,7 +6,9 @@ use holdfast_core::{RestoredCluster, State, Survivor};
 use holdfast_kernel::{
     context::instance::Instance,
     dir::{DirError, files},
-    identity::{AuthorityError, CertificateAuthority, NodeKey, authority::to_pem, tls::NodeTls},
+    identity::{
+        AuthorityError, CertificateAuthority, NodeKey, authority::to_pem, is_same_ca, tls::NodeTls,
+    },
 };
 use holdfast_proto::{NodeId, generation::SignedGeneration, v1};
 
@@ -53,7 +55,7 @@ impl KeepIdentity {
                 let mut own = self.authorities.into_iter();
                 (
                     own.next(),
-                    own.find(|ca| Some(&ca.certificate()[..]) == next),
+                    own.find(|ca| next.is_some_and(|next| is_same_ca(ca.certificate(), next))),
                 )
             }
         };
@@ -65,12 +67,7 @@ impl KeepIdentity {
         let key = NodeKey::generate().map_err(AuthorityError::from)?;
         let address = options.advertise.as_ref().unwrap_or(&options.listen);
         let certificate = authority.sign_node(&options.name, &key.public_key(), address, now)?;
-        let tls = NodeTls::load(
-            &authority.certificate_pem(),
-            &to_pem(&certificate),
-            &key,
-            now,
-        );
+        let tls = NodeTls::load(&authority.certificate_pem(), &to_pem(&certificate), &key);
         let path = options.from.clone();
         let tls = tls.map_err(|source| DirError::Tls { path, source })?;
         let runtime = tokio::runtime::Builder::new_current_thread()

@@ -7,11 +7,11 @@ use bytes::Bytes;
 use super::{
     super::{
         Log, LogEntry, LogOptions,
-        suite::{append, at, entry},
+        suite::{append, at, entry, save_vote},
     },
     files, open, small_segments,
 };
-use crate::error::OpenError;
+use crate::{LossRecord, error::OpenError};
 
 fn flip(path: &Path, offset: u64) {
     let file = OpenOptions::new()
@@ -61,7 +61,48 @@ fn flipped_bit_never_loses_an_acknowledged_entry_silently() {
 }
 
 #[test]
-fn error_for_a_damaged_log_names_the_file_and_the_remedy() {
+fn a_cut_at_any_byte_keeps_the_vote_and_loses_no_entry_without_a_record() {
+    let dir = tempfile::tempdir().unwrap();
+    save_vote(&open(dir.path()), b"vote").unwrap();
+    let bytes = filled(dir.path());
+    let (file, end_file) = (files(dir.path()).remove(0), dir.path().join("log-end"));
+    let end = std::fs::read(&end_file).unwrap();
+    for length in (0..=bytes.len()).rev().step_by(7) {
+        std::fs::write(&file, &bytes[..length]).unwrap();
+        std::fs::write(&end_file, &end).unwrap();
+        drop(std::fs::remove_file(dir.path().join("reverted")));
+        // The record outlasts the first start.
+        drop(open(dir.path()));
+        let state = open(dir.path()).state();
+        assert_eq!(state.vote.as_deref(), Some(&b"vote"[..]), "{length}");
+        let lost = LossRecord::read(dir.path()).unwrap();
+        let expected = (state.last != Some(at(1, 19))).then_some(19);
+        assert_eq!(lost.map(|it| it.required.index), expected, "{length}");
+    }
+}
+
+#[test]
+fn without_its_end_file_a_log_is_compared_with_the_last_orderly_stop() {
+    let dir = tempfile::tempdir().unwrap();
+    filled(dir.path());
+    std::fs::create_dir(dir.path().join("past")).unwrap();
+    for (condition, lost) in [
+        ("clean", 19, None),
+        ("open", 25, None),
+        ("clean", 25, Some(25)),
+    ]
+    .map(|(state, index, lost)| (format!("{state} boot {index} 0"), lost))
+    {
+        std::fs::remove_file(dir.path().join("log-end")).unwrap();
+        std::fs::write(dir.path().join("past/CONDITION"), &condition).unwrap();
+        drop(open(dir.path()));
+        let record = LossRecord::read(dir.path()).unwrap();
+        assert_eq!(record.map(|it| it.required.index), lost, "{condition}");
+    }
+}
+
+#[test]
+fn error_for_a_damaged_log_names_the_file_and_the_cause() {
     let dir = tempfile::tempdir().unwrap();
     filled(dir.path());
     let file = files(dir.path()).remove(0);
@@ -70,10 +111,7 @@ fn error_for_a_damaged_log_names_the_file_and_the_remedy() {
         .unwrap_err()
         .to_string();
     assert!(error.contains(file.to_str().unwrap()), "{error}");
-    assert!(
-        error.contains("checksum is wrong") && error.contains("join it anew"),
-        "{error}"
-    );
+    assert!(error.contains("checksum is wrong"), "{error}");
 }
 
 #[test]

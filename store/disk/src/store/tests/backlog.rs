@@ -18,6 +18,7 @@ fn a_large_deletion_delays_nothing_and_memory_stays_bounded() {
     let (dir, engine) = (tempfile::tempdir().unwrap(), FaultyHistory::default());
     let switch = engine.switch.clone();
     let options = StoreOptions {
+        whole_log_until: None,
         open_history: Arc::new(move |_| Ok(Box::new(engine.clone()))),
     };
     let mut subject = Subject::with(Store::open(dir.path(), options).unwrap().0);

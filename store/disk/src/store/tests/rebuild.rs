@@ -19,6 +19,7 @@ impl Engines {
             Ok(Box::new(engine))
         };
         let options = StoreOptions {
+            whole_log_until: None,
             open_history: Arc::new(open_history),
         };
         Subject::with(Store::open(dir, options).unwrap().0)

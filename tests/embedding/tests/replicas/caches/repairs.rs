@@ -2,9 +2,11 @@
 
 use std::{fs, path::Path};
 
+use holdfast_server::client::admin::ReportState;
+
 use super::{contents, offer, replica, set_limit, shop};
 use crate::releases::unpack;
-use crate::site::{OTHER_SECRET, SECRET, Site, TIMEOUT, recover, start};
+use crate::site::{OTHER_SECRET, SECRET, Site, TIMEOUT, recover, refusal, start, until};
 
 #[tokio::test]
 async fn the_last_good_state_outlasts_a_new_keyring_epoch_a_recovery_and_a_copy() {
@@ -46,7 +48,7 @@ async fn the_last_good_state_outlasts_a_new_keyring_epoch_a_recovery_and_a_copy(
 }
 
 #[tokio::test]
-async fn older_data_has_priority_over_the_cache_of_an_ended_history() {
+async fn a_cache_that_is_newer_than_the_data_stops_the_start_and_outlasts_the_recovery() {
     let (site, snapshot, restored) = (Site::new(1), Site::new(1), Site::new(1));
     let node = start(replica(&site, 0)).await;
     set_limit(&node.client(), "1").await;
@@ -68,6 +70,20 @@ async fn older_data_has_priority_over_the_cache_of_an_ended_history() {
     fs::rename(copy.dir(0), caches(&restored)).unwrap();
     fs::remove_dir_all(site.dir(0).join("data")).unwrap();
     fs::rename(snapshot.dir(0), site.dir(0).join("data")).unwrap();
+    let before = contents(&caches(&site));
+    for _ in 0..2 {
+        let why = refusal(replica(&site, 0)).await;
+        assert!(why.contains("lost acknowledged writes"), "{why}");
+    }
+    let recovery = replica(&site, 0).recover().await.unwrap();
+    assert!(recovery.is_needed());
+    let kept = recovery
+        .apply()
+        .await
+        .unwrap()
+        .old_data
+        .join("client-caches");
+    assert!(contents(&kept).values().eq(before.values()));
     for site in [site, restored] {
         let node = start(replica(&site, 0)).await;
         node.ready().await;
@@ -79,6 +95,40 @@ async fn older_data_has_priority_over_the_cache_of_an_ended_history() {
         node.ready().await;
         assert_eq!(shop(&node).open().await.unwrap().load().limit, 1);
     }
+}
+
+#[tokio::test]
+async fn a_restored_program_starts_with_the_last_good_settings_of_its_backup() {
+    let site = Site::new(1);
+    let mut node = start(replica(&site, 0)).await;
+    let secrets = node.client().secrets();
+    secrets.put("shop/password", "good").await.unwrap();
+    let mut config = shop(&node).open().await.unwrap();
+    assert!(offer(&node, &config, "45").await);
+    assert!(!offer(&node, &config, "1h").await);
+    secrets.put("shop/password", "later").await.unwrap();
+    // The second backup is made while the first restore still runs with the last good settings.
+    for _ in 0..2 {
+        until("the report", async || {
+            let reports = node.client().fleet().list("shop/").await.unwrap().entries;
+            reports
+                .iter()
+                .any(|it| it.report.state == ReportState::Rejected)
+        })
+        .await;
+        let made = node.client().backups().create(None).await.unwrap().backup;
+        let backup = node.dir().backups().join(made.name);
+        node.shutdown().await;
+        fs::write(site.dir(0).join("tls/node.key"), "").unwrap();
+
+        replica(&site, 0).restore(backup).await.unwrap();
+        node = start(replica(&site, 0)).await;
+        config = shop(&node).open().await.unwrap();
+        assert_eq!(config.load().limit, 45);
+        assert_eq!(config.load().password.as_ref().unwrap().expose(), "good");
+        assert!(config.status().rejected.is_some());
+    }
+    assert!(site.dir(0).join("damaged-2/data/log").is_dir());
 }
 
 #[tokio::test]
