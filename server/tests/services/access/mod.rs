@@ -6,7 +6,7 @@ mod methods;
 mod policy;
 mod streams;
 
-use std::{sync::Arc};
+use std::sync::Arc;
 
 use holdfast_client::{Client, Rule};
 use holdfast_server::{

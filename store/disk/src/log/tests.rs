@@ -142,7 +142,8 @@ fn segments_without_entries_stay_until_a_purge() {
     append(&log, vec![entry(1, 0)]).unwrap();
     log.purge(at(1, 0)).unwrap();
     drop(log);
-    assert_eq!(files(dir.path()).len(), 1);
+    // The purge begins a segment. The one before it stays, in case that file cannot be created.
+    assert_eq!(files(dir.path()).len(), 2);
     let log = Log::open(dir.path(), small_segments()).unwrap();
     assert_eq!(log.state().vote.unwrap(), LARGE_VOTE[..]);
 }
@@ -216,7 +217,7 @@ fn newer_format_and_unknown_folder_are_refused() {
         matches!(error, OpenError::Newer { found: 7, .. }),
         "{error}"
     );
-    std::fs::write(&marker, "something else\n").unwrap();
+    std::fs::write(&marker, "holdfast archive 1\n").unwrap();
     let error = Log::open(dir.path(), LogOptions::default()).unwrap_err();
     assert!(matches!(error, OpenError::Foreign { .. }), "{error}");
     std::fs::remove_file(&marker).unwrap();

@@ -6,7 +6,8 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use holdfast_client::{Client, Context, PutOptions, Role};
+use holdfast_client::{Client, Context, PutOptions, Role, certificates::CertificateChain};
+use holdfast_server::internal::identity::public_key_of;
 use holdfast_tests::{
     harness::{
         Cluster, ClusterOptions, binaries,
@@ -90,7 +91,7 @@ async fn jumps_of_years_in_both_directions_delete_nothing_and_end_no_lease() {
     };
     client.put_with("leased", 1, options).await.unwrap();
     admin.ok("secret generate audited").await;
-    let ca = admin.ok("certificate export service-ca").await;
+    let ca = service_ca_key(&admin).await;
 
     // Each begins a segment of the audit log. The client's certificate and the CAs have expired by then.
     for ahead in [400, 4_000] {
@@ -105,13 +106,12 @@ async fn jumps_of_years_in_both_directions_delete_nothing_and_end_no_lease() {
     jump(&cluster, &client, 0).await;
     cluster.set_clocks(-4_000 * DAY).unwrap();
     wait::until("the finding", TIMEOUT, || async {
-        finding(&admin)
-            .await
-            .contains("4000 days ahead of")
-            .then_some(())
+        let status = admin.run("status").await.stdout;
+        status.contains("clock was never set").then_some(())
     })
     .await
     .unwrap();
+    until_time(&client, 0).await;
     cluster.set_clocks(0).unwrap();
 
     until_certificate(&admin, 90).await;
@@ -119,7 +119,7 @@ async fn jumps_of_years_in_both_directions_delete_nothing_and_end_no_lease() {
     admin.ok("get leased").await;
     admin.ok("audit verify").await;
     assert!(admin.ok("audit tail --last 1000").await.contains("audited"));
-    assert_eq!(admin.ok("certificate export service-ca").await, ca);
+    assert_eq!(service_ca_key(&admin).await, ca);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -248,6 +248,14 @@ async fn until_node_certificates_last(cluster: &Cluster, days: u64) {
     })
     .await
     .unwrap();
+}
+
+/// The CA is signed again whenever its dates exclude the present, but it stays the same CA.
+async fn service_ca_key(admin: &Operator) -> Vec<u8> {
+    let pem = admin.ok("certificate export service-ca").await;
+    assert_eq!(pem.matches("BEGIN CERTIFICATE").count(), 1, "{pem}");
+    let ca = CertificateChain::from_pem(pem.as_bytes()).unwrap();
+    public_key_of(&ca.certificates()[0]).unwrap().to_vec()
 }
 
 async fn certificate(admin: &Operator) -> Json {
