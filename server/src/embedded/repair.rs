@@ -38,8 +38,8 @@ impl Embedded {
     /// replicas, without a time limit. It does nothing if the folder has a replica that can start. If no replica has a cluster,
     /// it takes part in the founding.
     ///
-    /// If the folder is damaged, its content first moves to the subfolder `damaged-1`. A wrong secret, a wrong clock or a full disk
-    /// is no damage.
+    /// If the folder is damaged or fenced, its content first moves to the subfolder `damaged-1`. A wrong secret, a wrong clock or a
+    /// full disk is no damage.
     ///
     /// At a new address, the replica joins first. After its start, it removes the silent member that has left the list, once
     /// every listed address answers as a voter with the same list.
@@ -50,8 +50,8 @@ impl Embedded {
     ///
     /// * [`EmbeddedError::NoList`] if you have not called [`Embedded::cluster`].
     /// * [`EmbeddedError::Bootstrap`] or [`EmbeddedError::Name`] if an argument cannot be used.
-    /// * [`EmbeddedError::Dir`] if the folder is in use, has other content, or is that of a fenced replica. Also if it is damaged,
-    ///   and the list has no other replica.
+    /// * [`EmbeddedError::Dir`] if the folder is in use or has other content. Also if it is damaged or fenced, and the list has
+    ///   no other replica.
     /// * [`EmbeddedError::Start`] if the replica cannot listen at its address.
     /// * [`EmbeddedError::Init`] or [`EmbeddedError::Join`] if the replica cannot found or join the cluster.
     ///
@@ -70,19 +70,22 @@ impl Embedded {
     /// ```
     pub async fn replace(&self) -> Result<(), EmbeddedError> {
         let list = self.list()?.ok_or(EmbeddedError::NoList)?;
-        match self.damage().await {
+        match self.damage().await.or_else(|| self.fence()) {
             Some(damage) if list.others().next().is_none() => return Err(damage.into()),
             Some(_) => move_aside(&self.dir, Maker::Join)?,
             None => {}
         }
-        match self.open()? {
-            Some(dir) => dir.check_not_fenced()?,
-            None => {
-                let replica = self.for_new_folder().await;
-                newcomer::arrive(&replica, &list, Stage::Replacing).await?;
-            }
+        if self.open()?.is_none() {
+            let replica = self.for_new_folder().await;
+            newcomer::arrive(&replica, &list, Stage::Replacing).await?;
         }
         Ok(())
+    }
+
+    /// The error of a folder that never starts again, although it is whole.
+    fn fence(&self) -> Option<DirError> {
+        let refusal = self.open().ok()??.check_not_fenced().err();
+        refusal.filter(|error| matches!(error, DirError::Fenced { .. }))
     }
 
     /// The damage that keeps the folder from starting, if there is any. The caller meets every other error by itself.
@@ -106,7 +109,7 @@ impl Embedded {
     /// the loss of writes that no replica has any more.
     ///
     /// The call examines the replica, and changes none of its data. [`Recovery::apply`] then makes the replica the only voter.
-    /// **Writes that had not reached this replica are lost.** The other replicas join again if they start with empty folders.
+    /// **Writes that had not reached this replica are lost.** The other replicas join again with [`Embedded::replace`].
     ///
     /// If the previous start of the folder has called `recover` too, the call logs a warning, and the recovery does nothing. A
     /// copy of a folder, whose secret and addresses have all changed, becomes a cluster with a new id and CA. It needs the

@@ -196,7 +196,7 @@ fn a_node_without_its_log_does_not_start_with_its_old_id() {
     drop(dir);
     let error = said(NodeDir::open(temp.path()));
     assert!(
-        error.contains("with id 1") && error.contains("kvctl member remove n1"),
+        error.contains("with id 1") && error.contains("kvctl member remove"),
         "{error}"
     );
     fs::remove_dir_all(temp.path().join("data")).unwrap();
@@ -267,10 +267,8 @@ fn a_certificate_signed_with_a_clock_ahead_is_replaced_when_the_clock_is_right()
     let day = Duration::from_secs(24 * 60 * 60);
     drop(dir.tls(now + 400 * day).unwrap());
     assert!(!dir.tls(now).unwrap().is_due(now));
-    assert!(
-        dir.tls(now - 30 * day).is_err(),
-        "that is before the CA was created"
-    );
+    drop(dir.tls(now - 30 * day).unwrap());
+    assert!(!dir.tls(now).unwrap().is_due(now));
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::fs;
 use holdfast_server::node::Node;
 
 use crate::site::{
-    OTHER_SECRET, SECRET, Site, TIMEOUT, color, findings, recover, refusal, start, until,
+    OTHER_SECRET, SECRET, Site, TIMEOUT, color, findings, in_time, recover, refusal, start, until,
 };
 
 async fn paint(node: &Node) {
@@ -114,4 +114,27 @@ async fn the_operators_files_may_be_there_before_the_first_start() {
     }
     paint(&start(site.replica(0)).await).await;
     assert!(site.dir(0).join("backup-commands.toml").exists());
+}
+
+#[tokio::test]
+async fn a_replica_that_a_recovery_has_fenced_returns_by_a_replacement() {
+    let site = Site::new(2);
+    let (first, second) = tokio::join!(start(site.replica(0)), start(site.replica(1)));
+    let client = first.client().with_timeout(TIMEOUT);
+    client.put("color", "blue").await.unwrap();
+    first.shutdown().await;
+    second.shutdown().await;
+    recover(&site.replica(0)).await;
+
+    let old = start(site.replica(1)).await;
+    let survivor = tokio::spawn(start(site.replica(0)));
+    in_time(old.wait()).await;
+    old.shutdown().await;
+    let why = refusal(site.replica(1)).await;
+    assert!(why.contains("`Embedded::replace`"), "{why}");
+
+    in_time(site.replica(1).replace()).await.unwrap();
+    let (new, _survivor) = tokio::join!(start(site.replica(1)), survivor);
+    assert_eq!(color(&new).await, "blue");
+    assert!(site.dir(1).join("damaged-1/data").is_dir());
 }

@@ -106,9 +106,7 @@ impl EarlierStates {
             }
             // A start waits for a majority only if it would fail otherwise.
             match search.first(candidates, works).await {
-                None if mirror.is_some() && !client.earlier_mirrors().is_quorum_absent() => {
-                    search.first(search.reported().await, works).await
-                }
+                None if mirror.is_some() => search.first(search.reported().await, works).await,
                 found => found,
             }
         })

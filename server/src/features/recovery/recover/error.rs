@@ -52,8 +52,8 @@ pub enum RecoverError {
     },
     /// The cluster was already recovered on another node, and runs.
     #[error(
-        "the cluster was recovered on {node} at {at}, and answers; nothing was changed; empty this folder, and join \
-         that cluster with a new token or the list of the members"
+        "the cluster was recovered on {node} at {at}, and answers; nothing was changed; to join that cluster, run \
+         `kvd join` with a new folder (a program calls `Embedded::replace`)"
     )]
     AlreadyRecovered {
         /// The node on which the cluster was recovered.
