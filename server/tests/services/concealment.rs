@@ -1,6 +1,6 @@
 //! No route shows a plain version that a secret has followed, except a reveal.
 
-use holdfast_client::{Client, NewRollout, RevealOptions, kv::RollbackOptions};
+use holdfast_client::{Client, NewRollout, RevealOptions, RolloutError, kv::RollbackOptions};
 use holdfast_proto::{
     KeyRange, Revision, Value,
     etcd::etcdserverpb::{self as etcd, watch_client::WatchClient, watch_request::RequestUnion},
@@ -29,7 +29,12 @@ async fn convert(client: &Client) -> Revision {
         note: String::new(),
     };
     client.rollouts().start(rollout).await.unwrap();
-    client.rollouts().revert("app/", "a test").await.unwrap();
+    // No instance reports, so the leader may have ended the rollout already.
+    let ended = client.rollouts().revert("app/", "a test").await;
+    assert!(
+        matches!(ended, Ok(()) | Err(RolloutError::Missing { .. })),
+        "{ended:?}"
+    );
     client.put("app/host", HOST).await.unwrap();
     let plain = client.put("app/password", PASSWORD).await.unwrap();
     let secrets = client.secrets();

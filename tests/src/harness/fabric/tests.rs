@@ -7,6 +7,11 @@ use std::{
 use super::{End, Fabric, Link};
 use crate::harness::ports;
 
+/// The deadline of an answer that must come.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// How long a test listens for an answer that must not come.
+const SILENCE: Duration = Duration::from_millis(200);
+
 /// An echo server behind a proxy; this process is node 0, the server is node 1.
 fn echo() -> (Fabric, TcpStream) {
     let [outer, inner] = ports::free();
@@ -24,9 +29,7 @@ fn echo() -> (Fabric, TcpStream) {
     fabric.serve(1, outer, inner).unwrap();
     let stream = TcpStream::connect(("127.0.0.1", outer)).unwrap();
     stream.set_nodelay(true).unwrap();
-    stream
-        .set_read_timeout(Some(Duration::from_millis(200)))
-        .unwrap();
+    stream.set_read_timeout(Some(PATIENCE)).unwrap();
     (fabric, stream)
 }
 
@@ -50,11 +53,10 @@ fn a_cut_direction_delivers_after_healing() {
         let (fabric, mut stream) = echo();
         round(&mut stream).unwrap();
         fabric.cut(from, to);
+        stream.set_read_timeout(Some(SILENCE)).unwrap();
         round(&mut stream).unwrap_err();
         fabric.heal();
-        stream
-            .set_read_timeout(Some(Duration::from_secs(10)))
-            .unwrap();
+        stream.set_read_timeout(Some(PATIENCE)).unwrap();
         let mut late = [0; 4];
         stream.read_exact(&mut late).unwrap();
         round(&mut stream).unwrap();
@@ -98,9 +100,7 @@ fn connections_share_the_bandwidth_and_their_bytes_are_counted() {
         stream.write_all(&bytes).unwrap();
     }
     for mut stream in [&first, &second] {
-        stream
-            .set_read_timeout(Some(Duration::from_secs(10)))
-            .unwrap();
+        stream.set_read_timeout(Some(PATIENCE)).unwrap();
         stream.read_exact(&mut bytes).unwrap();
     }
     assert!(began.elapsed() >= Duration::from_millis(200));
