@@ -17,7 +17,7 @@ use holdfast_kernel::{
     },
     listed::{
         ReplicaList,
-        greeting::{self, Stage},
+        greeting::{self, Answer, Stage},
     },
 };
 use holdfast_seal::Protector;
@@ -39,7 +39,7 @@ impl Embedded {
     /// it takes part in the founding.
     ///
     /// If the folder is damaged or fenced, its content first moves to the subfolder `damaged-1`. A wrong secret, a wrong clock or a
-    /// full disk is no damage.
+    /// full disk is no damage. A restored folder moves too if it has accepted no write, and another listed replica was restored.
     ///
     /// At a new address, the replica joins first. After its start, it removes the silent member that has left the list, once
     /// every listed address answers as a voter with the same list.
@@ -73,6 +73,7 @@ impl Embedded {
         match self.damage().await.or_else(|| self.fence()) {
             Some(damage) if list.others().next().is_none() => return Err(damage.into()),
             Some(_) => move_aside(&self.dir, Maker::Join)?,
+            None if self.is_surplus_restore(&list).await? => move_aside(&self.dir, Maker::Join)?,
             None => {}
         }
         if self.open()?.is_none() {
@@ -80,6 +81,21 @@ impl Embedded {
             newcomer::arrive(&replica, &list, Stage::Replacing).await?;
         }
         Ok(())
+    }
+
+    /// Whether the folder was restored and has accepted no write since, while a listed replica runs another cluster.
+    async fn is_surplus_restore(&self, list: &ReplicaList) -> Result<bool, DirError> {
+        let Some(dir) = self.open()? else {
+            return Ok(false);
+        };
+        let starts = dir.starts()?;
+        let has_served = starts.site.is_some() && !dir.awaits_majority();
+        if starts.backup.is_none() || has_served {
+            return Ok(false);
+        }
+        let answers = greeting::ask_others(list).await;
+        let mut clusters = answers.values().filter_map(Answer::cluster);
+        Ok(clusters.any(|cluster| cluster.id != dir.configuration().cluster_id))
     }
 
     /// The error of a folder that never starts again, although it is whole.

@@ -225,6 +225,6 @@ fn process(pid: Option<u32>) -> String {
         .unwrap_or_default()
 }
 
-const REPAIR: &str = "keep the folder. If the cluster has other members, run `kvctl member remove`, and `kvd join` with a new \
-    folder (a program calls `Embedded::replace`). If it has none, restore a backup, such as one in the subfolder `backups`, with \
-    `kvd restore` (a program calls `Embedded::restore`)";
+const REPAIR: &str = "keep the folder. If another member is intact, run `kvctl member remove`, and `kvd join` with a new \
+    folder (a program calls `Embedded::replace`). If no member is intact, restore a backup on one of them, such as a file in the \
+    subfolder `backups`, with `kvd restore` (a program calls `Embedded::restore`)";

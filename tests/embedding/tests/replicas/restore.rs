@@ -4,7 +4,7 @@ use std::{fs, path::PathBuf};
 
 use holdfast_server::node::Node;
 
-use crate::site::{OTHER_SECRET, RECOVERY_SECRET, Site, color, refusal, start};
+use crate::site::{OTHER_SECRET, RECOVERY_SECRET, Site, color, in_time, refusal, start, until};
 
 async fn backup_with(node: &Node, color: &str) -> PathBuf {
     let client = node.client();
@@ -91,4 +91,34 @@ async fn only_a_damaged_folder_is_moved_aside_and_only_for_a_backup_that_opens()
             .join(red.file_name().unwrap())
             .is_file()
     );
+}
+
+#[tokio::test]
+async fn a_second_restored_replica_joins_the_first_by_a_replacement() {
+    let (original, site) = (Site::new(1), Site::new(2));
+    let node = start(original.replica(0).recovery_secret(RECOVERY_SECRET)).await;
+    let backup = backup_with(&node, "red").await;
+    let replica = |index| site.replica(index).recovery_secret(RECOVERY_SECRET);
+    for index in 0..2 {
+        replica(index).restore(&backup).await.unwrap();
+    }
+    in_time(replica(0).replace()).await.unwrap();
+    assert!(!site.dir(0).join("damaged-1").exists());
+
+    let second = tokio::spawn(replica(1).start());
+    until("the first run", async || {
+        let starts = fs::read_to_string(site.dir(1).join("starts.json")).unwrap();
+        starts.contains(&site.addresses[1])
+    })
+    .await;
+    second.abort();
+    let first = tokio::spawn(start(replica(0)));
+    until("the replacement", async || {
+        // The folder is in use until the cancelled start has ended.
+        drop(replica(1).replace().await);
+        site.dir(1).join("damaged-1").exists()
+    })
+    .await;
+    let (second, _first) = tokio::join!(start(replica(1)), first);
+    assert_eq!(color(&second).await, "red");
 }
