@@ -47,6 +47,6 @@ async fn until_current(node: &Node, waiting: &mut Waiting) -> Result<(), StartEr
 }
 
 const LACKS_ENTRIES: &str = "it has lost acknowledged writes, and needs a replica that has them; start the other replicas. If \
-    none has them, stop all, and run `kvd recover` on one (a program calls `Embedded::recover` there, and `Embedded::replace` on \
-    the others)";
+    none has them, stop all, and run `kvd recover` on one (a program calls `Embedded::recover`). The others then need `kvd join` \
+    with new folders (a program calls `Embedded::replace`)";
 const TIMEOUT: Duration = Duration::from_secs(5);

@@ -324,11 +324,11 @@ async fn newer_formats_and_truncated_files_are_named() {
     refuses_to_run(&dir).await.fails(1, &["lisen"]);
     fs::write(&path, &settings).unwrap();
 
-    let certificate = dir.join("tls/node.crt");
-    let whole = fs::read(&certificate).unwrap();
-    fs::write(&certificate, &whole[..whole.len() / 2]).unwrap();
-    refuses_to_run(&dir).await.fails(1, &["tls"]);
-    fs::write(&certificate, &whole).unwrap();
+    let key = dir.join("tls/node.key");
+    let whole = fs::read(&key).unwrap();
+    fs::write(&key, &whole[..whole.len() / 2]).unwrap();
+    refuses_to_run(&dir).await.fails(1, &["tls/node.key"]);
+    fs::write(&key, &whole).unwrap();
 
     // With the original files it runs and has its value.
     cluster.run(0).unwrap();

@@ -56,7 +56,7 @@ impl ListStatus {
         let advice = if self.awaits_majority {
             "this cluster has no majority of the listed replicas, so it refuses writes. Choose the cluster whose data you \
              keep, stop the replicas of the others, move their folders away, and start them again. If several were restored, \
-             a program calls `Embedded::replace` on all but one"
+             keep one running, and use the repair `replace` on the others"
         } else {
             "stop the program there, move its folder away, and start it again"
         };

@@ -101,7 +101,9 @@ restore the folder of this node"
         expected: String,
     },
     /// The node is fenced and must not start again.
-    #[error("the node in {path} is fenced and cannot start again: {why}")]
+    #[error(
+        "the node in {path} is fenced and cannot start again: {why} (a program calls `Embedded::replace`)"
+    )]
     Fenced {
         /// The data folder.
         path: PathBuf,

@@ -40,7 +40,7 @@ pub fn write_generation(data: &Path, encoded: &[u8]) -> Result<(), DirError> {
 pub(crate) fn why_superseded(later: &v1::Generation) -> String {
     format!(
         "the cluster was recovered on {} ({}) at {}, so this node has stopped for good; `kvd recover --dir DIR --save \
-         FILE` saves what it has; to add it again, run `kvd join` with a new folder (a program calls `Embedded::replace`)",
+         FILE` saves what it has; to add it again, run `kvd join` with a new folder",
         later.node,
         later.address,
         utc(later.at_ms)

@@ -373,7 +373,8 @@ fn is_empty_folder(entry: &fs::DirEntry) -> bool {
 }
 
 fn foreign(path: &Path, names: Vec<String>) -> DirError {
-    if path.join(DATA).join(DATA_MARK).is_file() && path.join(TLS).is_dir() {
+    let has_content = path.join(DATA).join(DATA_MARK).is_file() || path.join(KEYRING).is_dir();
+    if has_content && path.join(TLS).is_dir() {
         return DirError::damaged(&path.join(CONFIGURATION), "it is missing");
     }
     let path = path.to_owned();
