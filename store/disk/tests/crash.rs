@@ -25,6 +25,7 @@ use std::{
     io::{BufRead as _, BufReader, Read as _, Write as _},
     path::Path,
     process::{Command, Stdio},
+    time::Duration,
 };
 
 use holdfast_disk::{Log, LogEntry, LogError, LogOptions, LogPosition};
@@ -306,24 +307,25 @@ fn a_disk_without_inodes_refuses_entries_and_keeps_admitted_ones() {
 
 #[test]
 #[ignore = "ci: needs root"]
-fn a_log_that_runs_into_a_full_disk_stops_and_keeps_what_it_acknowledged() {
+fn a_log_that_runs_into_a_full_disk_waits_for_space_and_goes_on() {
     let disk = SmallDisk::mount();
     let dir = disk.0.path();
     let filler = dir.join("filler");
-    fs::write(&filler, vec![0; 700_000]).unwrap();
     let log = Log::open(dir, options(0)).unwrap();
-    let mut next = 0;
-    while append(&log, large(next)).is_ok() {
-        next += 1;
-    }
-    assert!(log.failed().is_some());
-    fs::remove_file(&filler).unwrap();
-    assert!(append(&log, large(next)).is_err(), "it must not go on");
+    fill(&filler);
+    std::thread::scope(|scope| {
+        let writing = scope.spawn(|| (0..20).try_for_each(|index| append(&log, large(index))));
+        while log.pending_sync() < Duration::from_millis(300) {
+            assert!(!writing.is_finished(), "the entries cannot fit");
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        fs::remove_file(&filler).unwrap();
+        writing.join().unwrap().unwrap();
+    });
+    assert_eq!(log.failed(), None);
     drop(log);
     let log = Log::open(dir, options(0)).unwrap();
-    assert!(log.state().last.unwrap().index + 1 >= next);
-    let read = log.read(0..next, usize::MAX).unwrap();
-    assert_eq!(read.len() as u64, next);
+    assert_eq!(log.read(0..20, usize::MAX).unwrap().len(), 20);
 }
 
 #[test]

@@ -79,7 +79,12 @@ impl DiskSpace {
         mut write: impl FnMut() -> io::Result<T>,
     ) -> io::Result<T> {
         self.reserve
-            .spend(|| write().inspect_err(|_| self.budget.lock().measured = None))
+            .spend(|| write().inspect_err(|_| self.forget_measurement()))
+    }
+
+    /// A write has failed, so the next admission asks the system again.
+    pub(super) fn forget_measurement(&self) {
+        self.budget.lock().measured = None;
     }
 
     /// What is available, if that is at least `wanted`.

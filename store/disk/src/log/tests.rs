@@ -223,7 +223,7 @@ fn newer_format_and_unknown_folder_are_refused() {
     std::fs::remove_file(&marker).unwrap();
     std::fs::write(dir.path().join("log/holiday.jpg"), "x").unwrap();
     let error = Log::open(dir.path(), LogOptions::default()).unwrap_err();
-    assert!(error.to_string().contains("empty folder"), "{error}");
+    assert!(error.to_string().contains("other files"), "{error}");
 }
 
 #[test]

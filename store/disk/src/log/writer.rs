@@ -289,6 +289,7 @@ impl Writer {
             Err(error) if is_shortage(&error) => {
                 tracing::debug!(%error, "the raft log continues in its present segment");
                 self.shared.queue().log.abandon(segment);
+                self.shared.disk_space.forget_measurement();
             }
             Err(error) => return Err(error),
         }
