@@ -1,8 +1,10 @@
 //! Findings about the cluster's members, CA, emergency overrides and recovery shares.
 
+use std::time::SystemTime;
+
 use holdfast_core::{State, access::EMBEDDED};
 use holdfast_model::finding::Severity::{Critical, Warning};
-use holdfast_proto::Timestamp;
+use holdfast_proto::{Timestamp, time::RELEASED};
 use holdfast_raft::ReplicaStatus;
 
 use super::{DAY_MS, capacity, expiry::days};
@@ -42,7 +44,9 @@ pub(super) fn membership(state: &State, replica: &ReplicaStatus) -> Vec<Finding>
 
 /// Reports recovery shares that may have been lost unnoticed.
 pub(super) fn recovery(verified_at: Option<Timestamp>, now: Timestamp) -> Option<Finding> {
-    let description = match verified_at.map(|at| now.millis_since(at)) {
+    // A clock that was never set gives no age.
+    let released = Timestamp::from(SystemTime::UNIX_EPOCH + RELEASED);
+    let description = match verified_at.map(|at| now.millis_since(at.max(released))) {
         None => "the recovery shares have not been verified, so secrets are refused".to_owned(),
         Some(age) if age > 365 * DAY_MS => {
             format!("the recovery shares were last verified {} ago", days(age))

@@ -67,7 +67,8 @@ pub(super) fn risks(status: &v1::StatusResponse, now: Timestamp) -> Vec<Finding>
     }
     for (member, report) in reports(status).filter(|(_, report)| !report.lacks_entries) {
         let name = &member.name;
-        if now.as_millis().abs_diff(report.reverted_at_ms) < DAY_MS {
+        let at_ms = report.reverted_at_ms;
+        if at_ms != 0 && now.as_millis().abs_diff(at_ms) < DAY_MS {
             let description = format!("{name} {REVERTED}, and has received them again");
             findings.push(Finding::new(
                 "node-reverted",

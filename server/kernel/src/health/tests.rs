@@ -171,8 +171,9 @@ fn observations_of_a_replica_are_reported_from_their_thresholds() {
 fn recovery_shares_are_due_after_a_year() {
     let day = |day| Timestamp::from_millis(day * DAY_MS);
     assert!(cluster::recovery(None, day(1)).is_some());
-    assert!(cluster::recovery(Some(day(1)), day(366)).is_none());
-    assert!(cluster::recovery(Some(day(1)), day(367)).is_some());
+    assert!(cluster::recovery(Some(day(21_001)), day(21_366)).is_none());
+    assert!(cluster::recovery(Some(day(21_001)), day(21_367)).is_some());
+    assert!(cluster::recovery(Some(day(1)), day(21_001)).is_none());
 }
 
 #[test]
