@@ -47,6 +47,8 @@ pub fn later(metadata: &MetadataMap, own: u64, trust: &Trust) -> Option<(SignedG
     }
     let certificate = CertificateDer::from(&signed.certificate[..]);
     let at = UnixTime::since_unix_epoch(Duration::from_millis(content.at_ms));
+    // Cluster time may have been far ahead, when the certificate will have expired.
+    let at = at.min(UnixTime::now());
     let source = trust.source(&certificate, &[], at).ok()?;
     let Ok(Identity::Node { public_key, .. }) = Identity::from_certificate(&certificate) else {
         return None;
@@ -94,6 +96,10 @@ mod tests {
             &by(&ca.sign_client("admin", &public, now).unwrap()),
             0
         ));
+
+        let mut ahead = content.clone();
+        ahead.at_ms *= 2;
+        assert!(counts(&sign(ahead, &key, &node(&ca)).unwrap(), 0));
 
         let mut raised = valid.clone();
         raised.content.revision = 8;
