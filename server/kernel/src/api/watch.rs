@@ -122,7 +122,10 @@ impl Watcher {
         create: v1::WatchCreate,
         inbound: Streaming<v1::WatchRequest>,
     ) -> Result<Self, Status> {
-        context.outage.check_following()?;
+        // The program that embeds this node has no other one to turn to, and must start with what is here.
+        if !caller.is_embedded() {
+            context.outage.check_following()?;
+        }
         let range = convert::range(create.range)?;
         let deadline = Instant::now() + BARRIER_TIMEOUT;
         if create.snapshot || create.from == 0 {
@@ -254,7 +257,7 @@ impl Watcher {
             confirmed = confirmed(&mut self.mark) => Woken::Confirmed(confirmed),
             () = self.context.closing.cancelled() => Woken::Changed,
             _ = self.context.fence.raised() => Woken::Changed,
-            status = self.context.outage.left_behind() => return Err(status),
+            status = self.context.outage.left_behind(), if !self.caller.is_embedded() => return Err(status),
         };
         match woken {
             Woken::Changed => {}
