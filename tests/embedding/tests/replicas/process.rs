@@ -43,8 +43,19 @@ impl<Reply: DeserializeOwned + Send + 'static> Process<Reply> {
         log: &Path,
         on_event: impl Fn(Event) + Send + 'static,
     ) -> Self {
+        Self::launch_with(test, &[], log, on_event)
+    }
+
+    /// Like [`Process::launch`], with more environment variables.
+    pub(crate) fn launch_with<Event: DeserializeOwned>(
+        test: &str,
+        environment: &[(&str, String)],
+        log: &Path,
+        on_event: impl Fn(Event) + Send + 'static,
+    ) -> Self {
         let mut child = Command::new(std::env::current_exe().unwrap())
             .args([test, "--exact", "--ignored", "--nocapture"])
+            .envs(environment.iter().cloned())
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(File::options().create(true).append(true).open(log).unwrap())
@@ -119,7 +130,8 @@ fn read_outputs<Reply: DeserializeOwned, Event: DeserializeOwned>(
 
 pub(crate) fn print_end_of_log(path: &Path) {
     let log = fs::read_to_string(path).unwrap_or_default();
-    let lines: Vec<_> = log.lines().collect();
+    let mut lines: Vec<_> = log.lines().collect();
+    lines.dedup();
     let last = &lines[lines.len().saturating_sub(LOG_LINES)..];
     println!("the end of {}:\n{}", path.display(), last.join("\n"));
 }

@@ -19,10 +19,12 @@ impl Instance {
     /// Does not wait for the start. `on_event` gets all events, until the instance is dropped.
     pub(super) fn launch(
         arguments: Arguments,
+        environment: &[(&str, String)],
         log: &Path,
         on_event: impl Fn(Event) + Send + 'static,
     ) -> (Self, Pending) {
-        let process = Process::launch("product::program::run_product", log, on_event);
+        let process =
+            Process::launch_with("product::program::run_product", environment, log, on_event);
         let mut instance = Self(process);
         let start = instance.ask(Request::Start(arguments));
         (instance, start)
@@ -31,6 +33,10 @@ impl Instance {
     /// Sends the request at once. The instance works on several requests at a time.
     pub(super) fn ask(&mut self, request: Request) -> Pending {
         Pending(self.0.ask(request))
+    }
+
+    pub(super) fn id(&self) -> u32 {
+        self.0.id()
     }
 
     pub(super) fn has_ended(&mut self) -> bool {

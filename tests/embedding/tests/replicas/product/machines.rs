@@ -5,7 +5,7 @@ use std::time::Duration;
 use rand::RngExt as _;
 
 use super::{
-    protocol::Reply,
+    protocol::{Repair, Reply},
     settings::Version,
     steps::Effect,
     world::{MACHINES, World, others},
@@ -73,7 +73,7 @@ impl World {
         self.catch_up(witness).await;
 
         self.machines[index].arguments.version = self.version(witness);
-        self.machines[index].arguments.replaces = true;
+        self.machines[index].arguments.repair = Some(Repair::Replace);
         if self.random.random() {
             self.launch(index);
             let delay = Duration::from_millis(self.random.random_range(0..1_500));
@@ -81,7 +81,7 @@ impl World {
             self.kill(index).await;
         }
         self.run(index).await;
-        self.machines[index].arguments.replaces = false;
+        self.machines[index].arguments.repair = None;
     }
 
     pub(super) async fn stop(&mut self, index: usize) {

@@ -17,8 +17,10 @@
 //! | `instance`, `protocol` | its processes, and how the test talks to them |
 //! | `steps`, `admin`, `edits`, `rows`, `machines`, `secrets`, `world` | what people do, and what happens to the machines |
 //! | `oracle`, `model`, `leaks`, `holders` | what must be true |
+//! | `appliance` | separate histories, with wrong clocks, full disks and damaged files |
 
 mod admin;
+mod appliance;
 mod edits;
 mod holders;
 mod instance;

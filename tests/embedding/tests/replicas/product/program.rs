@@ -8,20 +8,21 @@ use std::{collections::BTreeSet, error::Error, fmt::Debug, sync::Arc, time::Dura
 use holdfast_server::{
     Embedded,
     client::{
-        Client, Config, ConfigError, PutOptions, RangeOptions, ReadError, Revision, SaveError,
-        Value, WriteError,
+        Client, Config, ConfigError, PutOptions, RangeOptions, ReadError, Reason, Revision,
+        SaveError, Value, WriteError,
         admin::ReportState,
         certificates::{IssueCertificate, KeyedCertificate, TlsCertificate},
         config::Saved,
         kv::HistoryOptions,
     },
+    node::Node,
 };
 use serde_json::Value as Json;
 use tokio::{net::TcpListener, sync::mpsc, task::JoinSet};
 
 use self::key::RowKey;
 use super::{
-    protocol::{Arguments, Event, Input, Output, Reply, Request, Revisions, Running},
+    protocol::{Arguments, Event, Input, Output, Repair, Reply, Request, Revisions, Running},
     settings::{self, Newer, Older, PREFIX, Settings, Version},
 };
 use crate::{
@@ -69,17 +70,22 @@ async fn run<T: Settings>(
     if arguments.has_passphrase {
         replica = replica.passphrase(OTHER_SECRET);
     }
-    if arguments.replaces {
-        replica.replace().await?;
-    }
-    let node = replica.clone().start().await?;
+    let node = match repair_and_start(&replica, arguments.repair).await {
+        Ok(node) => node,
+        Err(error) => {
+            send(&Output::Reply(start, Reply::NoStart(message(&*error))));
+            return Ok(());
+        }
+    };
     let page = Arc::new(Page::<T>::open(node.client(), node.name().to_string()).await?);
 
     let mut tasks = JoinSet::new();
     let listener = TcpListener::bind(&arguments.https).await?;
     tasks.spawn(openssl::serve(listener, page.certificate.clone()));
     tasks.spawn(Arc::clone(&page).announce_settings());
-    tasks.spawn(job::run(node.client()));
+    if arguments.runs_job {
+        tasks.spawn(job::run(node.client()));
+    }
     send(&Output::Reply(start, page.running()));
     while let Some(Input { id, request }) = inputs.recv().await {
         match request {
@@ -92,6 +98,27 @@ async fn run<T: Settings>(
     }
     node.shutdown().await;
     Ok(())
+}
+
+async fn repair_and_start(
+    replica: &Embedded,
+    repair: Option<Repair>,
+) -> Result<Node, Box<dyn Error>> {
+    match repair {
+        Some(Repair::Replace) => replica.replace().await?,
+        Some(Repair::Recover) => drop(replica.recover().await?.apply().await?),
+        Some(Repair::Restore(backup)) => replica.restore(backup).await?,
+        None => {}
+    }
+    Ok(replica.clone().start().await?)
+}
+
+/// The error with its causes.
+fn message(error: &dyn Error) -> String {
+    match error.source() {
+        Some(source) => format!("{error}: {}", message(source)),
+        None => error.to_string(),
+    }
 }
 
 struct Page<T> {
@@ -143,7 +170,7 @@ impl<T: Settings> Page<T> {
 
     async fn answer(&self, request: Request) -> Reply {
         match request {
-            Request::ReplaceRecoveryKey => self.running(),
+            Request::Status | Request::ReplaceRecoveryKey => self.running(),
             Request::Form => self
                 .config
                 .form()
@@ -158,6 +185,7 @@ impl<T: Settings> Page<T> {
             Request::Upload { certificate, key } => self.upload(&certificate, &key).await,
             Request::CatchUp => self.catch_up().await.unwrap_or_else(read_error),
             Request::History => self.history().await.unwrap_or_else(read_error),
+            Request::Backup => self.backup().await,
             Request::Key(request) => self.key.answer(request).await,
             Request::Start(_) | Request::Stop => unreachable!("`run` handles these"),
         }
@@ -181,6 +209,11 @@ impl<T: Settings> Page<T> {
         let (certificates, name) = (self.client.certificates(), WEB.parse().unwrap());
         let written = certificates.import(&name, &pair, None, "").await;
         written.map_or_else(write_error, |it| Reply::Written(it.revision.get()))
+    }
+
+    async fn backup(&self) -> Reply {
+        let made = self.client.backups().create(None).await;
+        made.map_or_else(write_error, |it| Reply::Text(it.backup.name))
     }
 
     async fn catch_up(&self) -> Result<Reply, ReadError> {
@@ -238,14 +271,12 @@ impl<T: Settings> Page<T> {
 
     fn running(&self) -> Reply {
         let status = self.config.status();
-        let problems = [
-            status.problem,
-            status.cache_problem,
-            self.certificate.status().problem,
-        ];
+        let tls = self.certificate.status();
+        let problems = [status.problem, status.cache_problem, tls.problem];
         Reply::Running(Running {
             settings: serde_json::to_value(&*self.config.load_full()).unwrap(),
             rejects_newest: status.rejected.is_some(),
+            validity: tls.certificate.not_before..tls.certificate.not_after,
             problems: problems.into_iter().flatten().collect(),
         })
     }
@@ -275,6 +306,10 @@ fn read_error(error: ReadError) -> Reply {
 fn write_error(error: WriteError) -> Reply {
     match error {
         WriteError::Unknown { .. } => Reply::Unknown,
+        WriteError::Refused {
+            reason: Reason::StateFull,
+            ..
+        } => Reply::Shortage(error.to_string()),
         WriteError::Unreachable { .. } => Reply::Unavailable(error.to_string()),
         other => fault(other),
     }

@@ -1,6 +1,6 @@
 //! The lines of JSON between the test and an instance. They stand for the admin page.
 
-use std::{collections::BTreeSet, path::PathBuf, time::SystemTime};
+use std::{collections::BTreeSet, ops::Range, path::PathBuf, time::SystemTime};
 
 use holdfast_server::client::Form;
 use serde::{Deserialize, Serialize};
@@ -21,14 +21,26 @@ pub(super) struct Arguments {
     pub(super) cluster_secret: String,
     pub(super) recovery_secret: String,
     pub(super) has_passphrase: bool,
+    pub(super) runs_job: bool,
     pub(super) version: Version,
-    pub(super) replaces: bool,
+    pub(super) repair: Option<Repair>,
+}
+
+/// What the program calls before its start.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Repair {
+    Replace,
+    Recover,
+    /// With the backup.
+    Restore(PathBuf),
 }
 
 #[derive(Serialize, Deserialize)]
 pub(super) enum Request {
-    /// The first request. Replies with [`Reply::Running`] or [`Reply::Invalid`].
+    /// The first request. Replies with [`Reply::Running`], [`Reply::Invalid`] or [`Reply::NoStart`].
     Start(Arguments),
+    /// Replies with [`Reply::Running`] at once.
+    Status,
     Form,
     Save {
         form: Form,
@@ -51,6 +63,8 @@ pub(super) enum Request {
     /// Replies with [`Reply::Running`] when the instance has the newest settings, or the cluster knows that it rejects them.
     CatchUp,
     History,
+    /// Replies with the name of the file.
+    Backup,
     Key(KeyRequest),
     /// Replies with [`Reply::Running`].
     ReplaceRecoveryKey,
@@ -88,7 +102,7 @@ pub(super) enum Reply {
     History(Revisions),
     /// With the revision.
     Written(u64),
-    /// A ciphertext or a plaintext.
+    /// A ciphertext, a plaintext or a name.
     Text(String),
     /// With the new version of the key.
     Rotated(u32),
@@ -99,6 +113,10 @@ pub(super) enum Reply {
     Conflict,
     /// The type rejects the settings.
     Invalid(String),
+    /// The replica does not start. With the message for the customer.
+    NoStart(String),
+    /// A write was refused for lack of space or descriptors.
+    Shortage(String),
     /// No majority was reached, and nothing was written.
     Unavailable(String),
     /// The process has ended or the time has run out, so a write may have been applied.
@@ -119,5 +137,7 @@ pub(super) struct Revisions {
 pub(super) struct Running {
     pub(super) settings: Json,
     pub(super) rejects_newest: bool,
+    /// When the TLS certificate is valid.
+    pub(super) validity: Range<SystemTime>,
     pub(super) problems: Vec<String>,
 }

@@ -63,8 +63,9 @@ impl World {
                 cluster_secret: SECRET.to_owned(),
                 recovery_secret: RECOVERY_SECRET.to_owned(),
                 has_passphrase: index == 0,
+                runs_job: true,
                 version: Version::Older,
-                replaces: false,
+                repair: None,
             },
             instance: None,
             start: None,
@@ -185,7 +186,7 @@ impl World {
                 })),
                 Event::Works(work) => holders.record(index, work),
             };
-            let (instance, start) = Instance::launch(arguments, &machine.log, on_event);
+            let (instance, start) = Instance::launch(arguments, &[], &machine.log, on_event);
             (machine.instance, machine.start) = (Some(instance), Some(start));
         }
     }
@@ -208,7 +209,7 @@ impl World {
         println!("  {index} has started with {}", running.settings["stamp"]);
         if running.rejects_newest {
             self.effects
-                .insert(if self.machines[index].arguments.replaces {
+                .insert(if self.machines[index].arguments.repair.is_some() {
                     Effect::ReplacedWithRejectedSettings
                 } else {
                     Effect::RestartedWithRejectedSettings
