@@ -186,7 +186,7 @@ impl World {
         eventually(async || {
             match self.try_save(index).await {
                 Ok(reply) => self.say(format!("  a save on {index}: {reply:?}")),
-                // The tests in `forms` check this case, which depends on a race here.
+                // A form shows the newest values, and a full disk may have left the replica behind.
                 Err(why) if self.has_peers() && self.machines[index].disk.is_filled() => {
                     self.say(why)
                 }

@@ -10,14 +10,14 @@
 //! | `machine`, `clock`, `disk` | what a process runs on |
 //! | `world` | the machines, what the customer has saved, and what must be true |
 //! | `faults` | wrong clocks, full disks and a lack of descriptors |
-//! | `forms` | the page of a replica with peers, on a full disk |
+//! | `full_disks` | the start of a replica with peers, on a full disk |
 //! | `damage` | files that are emptied, cut or removed, and the repairs |
 
 mod clock;
 mod damage;
 mod disk;
 mod faults;
-mod forms;
+mod full_disks;
 mod machine;
 mod world;
 

@@ -1,4 +1,4 @@
-//! A replica with a full disk takes no entries from its peers. Its program must still start, and show a form.
+//! A replica with a full disk takes no entries from its peers. Its program must still start with what it has.
 
 use rand::{SeedableRng as _, rngs::StdRng};
 
@@ -6,26 +6,33 @@ use super::world::World;
 
 #[tokio::test]
 #[ignore = "ci: needs root"]
-async fn a_replica_that_a_full_disk_has_left_behind_shows_a_form() {
+async fn a_replica_that_a_full_disk_has_left_behind_starts() {
     let mut world = three_replicas().await;
+    let before = world.acknowledged.clone();
     world.stop(&[0]).await;
     world.machines[0].disk.fill();
     world.save(1).await;
     world.start(&[0]).await;
-    world.try_save(0).await.unwrap();
+    world.assert_has(0, &before).await;
+    world.add_row(0).await;
+    // A form would pass old values off as the newest.
+    let why = world.try_save(0).await.unwrap_err();
+    assert!(why.contains("its disk is full"), "{why}");
 }
 
 #[tokio::test]
 #[ignore = "ci: needs root"]
-async fn replicas_that_all_restart_on_full_disks_show_a_form() {
+async fn replicas_that_all_restart_on_full_disks_start() {
     let mut world = three_replicas().await;
+    let before = world.acknowledged.clone();
     world.stop(&world.all()).await;
     for machine in &world.machines {
         machine.disk.fill();
     }
     world.start(&world.all()).await;
     for index in world.all() {
-        world.try_save(index).await.unwrap();
+        world.assert_has(index, &before).await;
+        world.add_row(index).await;
     }
 }
 
