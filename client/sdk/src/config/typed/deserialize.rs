@@ -75,6 +75,10 @@ pub(super) struct State {
     inquiry: Option<Inquiry>,
     /// What [`survey`] has found. It counts only below groups and lists that the type reads.
     pub(super) usage: Usage,
+    /// It is an entry of a map, and no field of a structure. [`survey`] finds that out with [`Inquiry::All`].
+    pub(super) is_entry: bool,
+    /// The further names under which this field is stored, since its type has aliases.
+    pub(super) other_names: Vec<String>,
 }
 
 /// Identifies a node while its position changes.
