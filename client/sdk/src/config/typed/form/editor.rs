@@ -29,6 +29,12 @@ pub(in crate::config::typed) struct Editor<T> {
     reason: Option<String>,
 }
 
+/// A save that lacks only its write.
+pub(super) struct Prepared {
+    pub(super) stored: Keys,
+    pub(super) draft: Keys,
+}
+
 impl<T> Editor<T> {
     pub(in crate::config::typed) fn new(
         loader: Arc<ConfigLoader<T>>,
@@ -67,10 +73,17 @@ impl<T: DeserializeOwned> Editor<T> {
     }
 
     pub(super) async fn save(&self, form: &Form, note: String) -> Result<u64, SaveError> {
+        let Prepared { stored, draft } = self.prepare(form).await?;
+        self.write(&stored, draft, note).await
+    }
+
+    /// Everything of a save but the write.
+    pub(super) async fn prepare(&self, form: &Form) -> Result<Prepared, SaveError> {
         let mut stored = self.read_unchanged(form).await?;
         self.reveal(&mut stored, &form.base.place()).await?;
         let draft = self.draft(form, &stored)?;
-        self.write(&stored, draft, note).await
+        other_places::check(&self.loader, &stored, &draft, self.reason.is_some())?;
+        Ok(Prepared { stored, draft })
     }
 
     pub(super) async fn undo(
@@ -84,6 +97,7 @@ impl<T: DeserializeOwned> Editor<T> {
         self.reveal(&mut draft, &place).await?;
         self.encrypt_earlier_values(&stored, &mut draft, &place);
         self.check(&draft, &place).map_err(SaveError::Rejected)?;
+        other_places::check(&self.loader, &stored, &draft, self.reason.is_some())?;
         self.write(&stored, draft, note).await
     }
 
@@ -222,7 +236,6 @@ impl<T: DeserializeOwned> Editor<T> {
 
     async fn write(&self, stored: &Keys, mut draft: Keys, note: String) -> Result<u64, SaveError> {
         let prefix = &self.loader.prefix;
-        other_places::check(&self.loader, stored, &draft, self.reason.is_some())?;
         // A configuration rejects a prefix that has lost all keys.
         let has_lost_all = draft.stored().next().is_none() && stored.stored().next().is_some();
         if has_lost_all && let Ok(mark) = Key::try_from(format!("{prefix}{NO_SETTINGS}")) {

@@ -132,6 +132,11 @@ impl Reading {
         node.is_some_and(|node| node.content.is_group() && node.origin != Origin::Absent)
     }
 
+    /// Whether a field is an entry of a map, and no field of a structure.
+    pub(super) fn is_entry(&self, field: &FieldPath) -> bool {
+        self.node(field).is_some_and(|node| node.state.is_entry)
+    }
+
     /// Whether the type reads a field, and not as a secret.
     pub(super) fn is_plain(&self, field: &FieldPath) -> bool {
         self.usage(field) == Usage::Plain
