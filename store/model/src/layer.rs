@@ -65,12 +65,15 @@ impl Selector {
                 let names = names_of(self.node.as_ref()?);
                 let place = names.iter().position(|it| it.eq_ignore_ascii_case(name))?;
                 let has_other_case = names[place] != *name;
-                Some(usize::MAX - 1 - 2 * place - usize::from(has_other_case))
+                Some(ENVIRONMENT_RANK - 1 - 2 * place - usize::from(has_other_case))
             }
             Layer::Override => Some(usize::MAX),
         }
     }
 }
+
+/// The [priority](Selector::rank) of environment variables: above all keys, and below an emergency override.
+pub const ENVIRONMENT_RANK: usize = usize::MAX - 1;
 
 impl AsRef<Self> for Selector {
     fn as_ref(&self) -> &Self {

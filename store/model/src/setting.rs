@@ -17,6 +17,7 @@ pub use self::{
     content::{Content, Scalar},
     variant::{Member, choose_variants},
 };
+use crate::layer::ENVIRONMENT_RANK;
 
 /// A group of fields, a list or a value. `S` is what a reader notes about it.
 #[derive(Clone)]
@@ -42,12 +43,25 @@ pub enum Origin {
     Absent,
     /// The defaults.
     Default,
-    /// The name of a key, which lies below this group.
+    /// The field of a key or of a variable, which lies below this group.
     Path(Arc<str>),
     /// The value of a key.
     Key(Arc<str>),
+    /// The environment variable with this name.
+    Environment(Arc<str>),
     /// An emergency override.
     Override,
+}
+
+/// An environment variable that sets a field. It has no `Debug`, because its text may be a secret.
+#[derive(Clone)]
+pub struct Variable {
+    /// Its name in the environment.
+    pub name: String,
+    /// Its field, spelled as in a key.
+    pub field: String,
+    /// Its value.
+    pub text: String,
 }
 
 /// Two keys of one layer that set the same field.
@@ -66,11 +80,22 @@ impl<S: Default> Setting<S> {
         keys: impl IntoIterator<Item = (&'a str, usize, &'a Value)>,
         overlay: Option<&Json>,
     ) -> (Self, Vec<Clash>) {
+        Self::with_environment(defaults, keys, &[], overlay)
+    }
+
+    /// The same, with variables between the keys and the override. No variable may set a field at or below that of another.
+    pub fn with_environment<'a>(
+        defaults: Option<&Json>,
+        keys: impl IntoIterator<Item = (&'a str, usize, &'a Value)>,
+        environment: &[Variable],
+        overlay: Option<&Json>,
+    ) -> (Self, Vec<Clash>) {
         let mut layers = vec![Self::new(Content::Group(Vec::new()), 0, Origin::Default)];
         layers.extend(defaults.map(|json| Self::of_json(json, 0, &Origin::Default)));
         for (field, rank, value) in keys {
-            layers.push(Self::of_key(field, rank, value));
+            layers.push(Self::of_value(field, rank, value).within_groups(field));
         }
+        layers.extend(environment.iter().map(Self::of_variable));
         layers.extend(overlay.map(|json| Self::of_json(json, usize::MAX, &Origin::Override)));
         let mut clashes = Vec::new();
         (Self::merge(layers, &mut clashes), clashes)
@@ -174,10 +199,15 @@ impl<S: Default> Setting<S> {
         }
     }
 
-    /// A value within the groups that its key names.
-    fn of_key(field: &str, rank: usize, value: &Value) -> Self {
-        let path = Origin::Path(field.into());
-        let mut setting = Self::of_value(field, rank, value);
+    fn of_variable(Variable { name, field, text }: &Variable) -> Self {
+        let origin = Origin::Environment(name.as_str().into());
+        Self::new(Scalar::Text(text.clone()).into(), ENVIRONMENT_RANK, origin).within_groups(field)
+    }
+
+    /// Puts a value within the groups that its field names.
+    fn within_groups(self, field: &str) -> Self {
+        let (path, rank) = (Origin::Path(field.into()), self.rank);
+        let mut setting = self;
         for part in field.rsplit('/') {
             let fields = vec![setting.named(name::decode_or_keep(part))];
             setting = Self::new(Content::Group(fields), rank, path.clone());

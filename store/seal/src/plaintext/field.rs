@@ -6,7 +6,7 @@
 
 mod scope;
 
-use std::{any::type_name, fmt, iter, marker::PhantomData};
+use std::{fmt, iter, marker::PhantomData};
 
 use serde::de::{
     Deserialize, Deserializer, Error, MapAccess, SeqAccess, Unexpected, Visitor,
@@ -114,12 +114,8 @@ impl<'de, T: Deserialize<'de>> ReferenceOrValue<T> {
 
     fn read<E: Error>(content: impl Deserializer<'de>) -> Result<T, E> {
         // The type's own error may quote the secret.
-        T::deserialize(content).map_err(|_| {
-            let name = type_name::<T>();
-            E::custom(format!(
-                "the secret does not match the type of its field, {name}"
-            ))
-        })
+        T::deserialize(content)
+            .map_err(|_| E::custom("the secret does not match the type of its field"))
     }
 
     /// A file cannot tell a password of digits from a number, so the field may also take the text of the value.
