@@ -2,13 +2,16 @@
 
 pub mod field;
 mod reader;
+mod writer;
 
 use std::{fmt, str::FromStr};
 
 use bytes::Bytes;
-use serde::de::DeserializeOwned;
+use serde::{Serialize, de::DeserializeOwned};
+use subtle::ConstantTimeEq as _;
 use zeroize::{Zeroize, Zeroizing};
 
+use self::writer::plaintext_of;
 use crate::{SecretBytes, SecretType};
 
 /// The plaintext of a secret, or a value parsed from one. Each clone is wiped when dropped. A secret cannot
@@ -22,12 +25,14 @@ use crate::{SecretBytes, SecretType};
 /// assert_eq!(password.text(), Ok("hunter2"));
 /// ```
 ///
-/// ```compile_fail,E0277
+/// A structure with secrets can derive `Default`, `PartialEq` and `Serialize`. Only Holdfast can serialize it:
+///
+/// ```
 /// use holdfast_client::Secret;
 ///
-/// serde_json::to_string(&Secret::from("hunter2"));
+/// assert!(serde_json::to_string(&Secret::from("hunter2")).is_err());
 /// ```
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub struct Secret<T: Zeroize = Vec<u8>>(Box<T>, SecretType);
 
 /// Why a secret could not be converted. Never contains any of its content.
@@ -184,6 +189,22 @@ impl<T: Zeroize> Drop for Secret<T> {
     }
 }
 
+/// Compares the serialized values in constant time: the duration depends on their lengths, but not on where they differ.
+/// The [`SecretType`] does not count. A value that cannot be serialized equals no other.
+impl<T: Serialize + Zeroize> PartialEq for Secret<T> {
+    fn eq(&self, other: &Self) -> bool {
+        match (plaintext_of(self.expose()), plaintext_of(other.expose())) {
+            (Some(left), Some(right)) => {
+                // An untagged enum may have both the text `1` and the number.
+                left.1 == right.1 && bool::from(left.expose().ct_eq(right.expose()))
+            }
+            _ => std::ptr::eq(self, other),
+        }
+    }
+}
+
+impl<T: Eq + Serialize + Zeroize> Eq for Secret<T> {}
+
 impl<T: Zeroize> fmt::Debug for Secret<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Secret(..)")
@@ -228,6 +249,16 @@ mod tests {
         assert_eq!(*secret(" 4711\n").parse::<u64>().unwrap().expose(), 4711);
         let list = secret(r#"["a","b"]"#).json::<Vec<String>>().unwrap();
         assert_eq!(list.expose(), &["a", "b"]);
+    }
+
+    #[test]
+    fn secrets_are_equal_if_their_values_are() {
+        assert_eq!(secret("ab"), secret("ab").with_type(SecretType::Text));
+        assert_ne!(secret("ab"), secret("ac"));
+        assert_ne!(secret("ab"), secret("abc"));
+        assert_eq!(Secret::default(), secret(""));
+        assert_eq!(Secret::new(4711), Secret::new(4711));
+        assert_ne!(Secret::new([1, 23]), Secret::new([12, 3]));
     }
 
     #[test]

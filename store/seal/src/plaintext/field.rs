@@ -4,6 +4,7 @@
 //! buffer is not wiped, and any `String` could read from it. So a deserializer passes only a [`Reference`], which no
 //! other type resolves.
 
+mod collect;
 mod scope;
 
 use std::{fmt, iter, marker::PhantomData};
@@ -15,7 +16,10 @@ use serde::de::{
 use serde_json::Value as Json;
 use zeroize::Zeroize;
 
-pub use self::scope::{Observed, lend, observing, resolving};
+pub use self::{
+    collect::collecting,
+    scope::{Observed, lend, observing, resolving},
+};
 use super::{
     Secret,
     reader::{Mismatch, PlaintextReader},
