@@ -1,5 +1,7 @@
 //! Secrets as typed values, and the keys at which they wait for an approval or the end of a rollout.
 
+pub mod list;
+
 use holdfast_proto::{Value, ValueKind};
 use holdfast_seal::{Secret, SecretType};
 use serde::de::IgnoredAny;
@@ -23,7 +25,7 @@ pub fn from_value(value: &Value) -> Secret {
 }
 
 /// Returns the value of a typed secret, as a copy that is not wiped. Returns `None` if the secret is untyped, or does not fit
-/// its type.
+/// its type. A list of settings with secrets is the JSON array of its items.
 ///
 /// ```
 /// use holdfast_client::{Secret, Value, secret::{self, SecretType}};
@@ -40,7 +42,7 @@ pub fn to_value(secret: &Secret) -> Option<Value> {
         SecretType::Integer => Value::Integer(*secret.parse().ok()?.expose()),
         SecretType::Float => Value::Float(*secret.parse().ok()?.expose()),
         SecretType::Boolean => Value::Boolean(*secret.parse().ok()?.expose()),
-        SecretType::Json => Value::Json(secret.text().ok()?.to_owned()),
+        SecretType::Json => Value::Json(list::bare(secret.clone()).text().ok()?.to_owned()),
         SecretType::Bytes => Value::Bytes(secret.expose().clone().into()),
         SecretType::List => Value::List(secret.items().ok()?.expose().clone()),
         _ => return None,
