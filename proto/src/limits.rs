@@ -10,8 +10,10 @@ pub const VALUE_BYTES: usize = 1024 * 1024;
 pub const SEALED_BYTES: usize = VALUE_BYTES + VALUE_BYTES / 16;
 /// Maximum length of a note, in bytes.
 pub const NOTE_BYTES: usize = 1024;
-/// Maximum number of operations in a transaction, including nested ones.
+/// The number of operations in a transaction, including nested ones, that every cluster accepts. Batches have this size.
 pub const TRANSACTION_OPERATIONS: usize = 512;
+/// Maximum number of operations in a transaction, including nested ones, from cluster version 5.
+pub const LARGE_TRANSACTION_OPERATIONS: usize = 2_048;
 /// Maximum nesting depth of transactions.
 pub const TRANSACTION_DEPTH: usize = 4;
 /// Maximum size of an encoded request, in bytes.

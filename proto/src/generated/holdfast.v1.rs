@@ -403,11 +403,19 @@ pub struct Compare {
     pub range: ::core::option::Option<KeyRange>,
     #[prost(enumeration = "compare::Relation", tag = "2")]
     pub relation: i32,
-    #[prost(oneof = "compare::Target", tags = "3, 4, 5, 6, 7, 8")]
+    #[prost(oneof = "compare::Target", tags = "3, 4, 5, 6, 7, 8, 9")]
     pub target: ::core::option::Option<compare::Target>,
 }
 /// Nested message and enum types in `Compare`.
 pub mod compare {
+    /// The keys of a range that have no lease. They are equal to it if there are `count` of them, and none is newer than `revision`.
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Unleased {
+        #[prost(uint64, tag = "1")]
+        pub revision: u64,
+        #[prost(uint64, tag = "2")]
+        pub count: u64,
+    }
     #[derive(
         Clone,
         Copy,
@@ -467,6 +475,9 @@ pub mod compare {
         /// compares canonical bytes, whatever the kinds of the values
         #[prost(message, tag = "8")]
         Canonical(super::Value),
+        /// compares the range as a whole; needs cluster version 5
+        #[prost(message, tag = "9")]
+        Unleased(Unleased),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]

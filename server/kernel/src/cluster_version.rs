@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use holdfast_core::{COMMANDS_VERSION, State};
-use holdfast_proto::{log::v1 as log, v1};
+use holdfast_proto::{limits, log::v1 as log, v1};
 use tonic::Status;
 
 use crate::{
@@ -45,6 +45,27 @@ pub async fn until_writable(context: &NodeContext, deadline: Instant) -> Result<
         deadline::pause(deadline, too_early).await?;
     }
     Ok(())
+}
+
+/// Refuses a transaction that needs a later version, because an older member would stop at its entry.
+pub(crate) async fn admit_transaction(
+    context: &NodeContext,
+    needed: u32,
+    deadline: Instant,
+) -> Result<(), Status> {
+    let is_reached = || context.read(State::cluster_version) >= needed;
+    if is_reached() {
+        return Ok(());
+    }
+    Box::pin(context.barrier(deadline)).await?;
+    if is_reached() {
+        return Ok(());
+    }
+    Err(Reason::TooLarge.status(format!(
+        "until the cluster has version {needed}, a transaction has at most {} operations, and cannot compare all keys without a \
+         lease; nothing was changed; split it, or upgrade all nodes",
+        limits::TRANSACTION_OPERATIONS
+    )))
 }
 
 /// A silent member cannot hold back [`MIN_VERSION`], or one that is lost would stop an old cluster for good.

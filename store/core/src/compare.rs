@@ -1,5 +1,7 @@
 //! Evaluates the compares of transactions.
 
+use std::cmp::Ordering;
+
 use holdfast_proto::{LeaseId, Value};
 
 use crate::{
@@ -35,6 +37,14 @@ impl State {
 
 fn holds(state: &State, compare: &Compare) -> bool {
     let mut found = state.keys.range(&compare.range).peekable();
+    if let Target::Unleased { revision, count } = compare.target {
+        let mut unleased = found.filter(|(_, entry)| entry.meta.lease.is_none());
+        let unchanged = unleased.try_fold(0, |unchanged, (_, entry)| {
+            (entry.meta.revision.get() <= revision).then_some(unchanged + 1)
+        });
+        let order = (unchanged == Some(count)).then_some(Ordering::Equal);
+        return relates(compare.relation, order);
+    }
     if found.peek().is_none() {
         return holds_for(compare, None);
     }
@@ -42,7 +52,6 @@ fn holds(state: &State, compare: &Compare) -> bool {
 }
 
 fn holds_for(compare: &Compare, entry: Option<&Entry>) -> bool {
-    use std::cmp::Ordering;
     let number = |of: fn(&Entry) -> u64| entry.map_or(0, of);
     let order = match &compare.target {
         Target::Version(target) => Some(number(|entry| entry.meta.version).cmp(target)),
@@ -59,8 +68,13 @@ fn holds_for(compare: &Compare, entry: Option<&Entry>) -> bool {
             None => return false,
             Some(entry) => Some(entry.value.to_canonical().cmp(&target.to_canonical())),
         },
+        Target::Unleased { .. } => unreachable!("it is compared with the whole range"),
     };
-    match compare.relation {
+    relates(compare.relation, order)
+}
+
+fn relates(relation: Relation, order: Option<Ordering>) -> bool {
+    match relation {
         Relation::Equal => order == Some(Ordering::Equal),
         Relation::NotEqual => order != Some(Ordering::Equal),
         Relation::Greater => order == Some(Ordering::Greater),
@@ -69,7 +83,7 @@ fn holds_for(compare: &Compare, entry: Option<&Entry>) -> bool {
 }
 
 /// `None`: the values have different kinds and therefore no order.
-fn compare_values(one: &Value, other: &Value) -> Option<std::cmp::Ordering> {
+fn compare_values(one: &Value, other: &Value) -> Option<Ordering> {
     match (one, other) {
         (Value::Text(one), Value::Text(other)) | (Value::Json(one), Value::Json(other)) => {
             Some(one.cmp(other))

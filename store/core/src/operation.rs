@@ -56,6 +56,13 @@ pub enum Target {
     Value(Value),
     /// The canonical bytes of the value, whatever its kind. This is what etcd clients see.
     Canonical(Value),
+    /// All keys of the range that have no lease. They are equal to it or not, and have no order.
+    Unleased {
+        /// None of them is newer.
+        revision: u64,
+        /// Their number, which shows deletions.
+        count: u64,
+    },
 }
 
 /// An operation of a transaction.
@@ -157,6 +164,17 @@ impl Transaction {
                 _ => 1,
             })
             .sum()
+    }
+
+    /// The number that the limit of operations applies to. Compares have the same limit.
+    pub(crate) fn size(&self) -> usize {
+        self.operations().max(self.compares())
+    }
+
+    pub(crate) fn compares_unleased(&self) -> bool {
+        let is_unleased = |compare: &Compare| matches!(compare.target, Target::Unleased { .. });
+        let is_within = |step: &Operation| matches!(step, Operation::Transaction(inner) if inner.compares_unleased());
+        self.compare.iter().any(is_unleased) || self.steps().any(is_within)
     }
 
     pub(crate) fn deletes_a_range(&self) -> bool {

@@ -1,9 +1,10 @@
 //! The cluster version: the newest commands that every member can apply. It never decreases.
 
-use holdfast_proto::NodeId;
+use holdfast_proto::{NodeId, limits};
 
 use crate::{
     State,
+    operation::Transaction,
     reply::{Cause, Refusal},
 };
 
@@ -16,7 +17,7 @@ use crate::{
 /// | 2 | the stored version, [guards](crate::Guard), compaction only for etcd clients, rollouts of proposals, options of certificates, standbys, recoveries, enrolment, certificates of identities, `create` and `{identity}` in rules, higher limits for identities and reports, the deletion of a key whose current secret is destroyed |
 /// | 3 | the reserve of a full store, limits for the keys of one command or lease, maintenance of services, corrections of the cluster's time, types of secrets, secrets in proposals and rollouts, skips of the versions of folders, sign-ins, waiting and replaced machines |
 /// | 4 | the creation of a role that must be new |
-/// | 5 | the rules of release 0.3.0 |
+/// | 5 | the rules of release 0.3.0, transactions of more than 512 operations, the compare of the keys without a lease |
 pub const COMMANDS_VERSION: u32 = 5;
 
 impl State {
@@ -52,6 +53,14 @@ impl State {
         if rules_name_keys(self.version) {
             self.access.let_rules_name_keys();
         }
+    }
+}
+
+impl Transaction {
+    /// The cluster version from which every member can parse it. A node must not propose it earlier.
+    pub fn needed_version(&self) -> u32 {
+        let is_new = self.size() > limits::TRANSACTION_OPERATIONS || self.compares_unleased();
+        if is_new { 5 } else { 0 }
     }
 }
 

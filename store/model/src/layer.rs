@@ -107,6 +107,18 @@ pub fn split_name(name: &str) -> Result<(&str, Layer), &'static str> {
     }
 }
 
+/// Like [`split_name`], for a reader that makes a tree of the keys. `name` follows the reader's prefix.
+pub fn split_setting(name: &str) -> Result<(&str, Layer), &'static str> {
+    let (field, layer) = split_name(name)?;
+    if field.split('/').count() > MAX_DEPTH {
+        return Err("its name has more than 32 parts below the prefix; delete or rename the key");
+    }
+    Ok((field, layer))
+}
+
+/// The most parts that the name of a setting has. Each part costs a reader some stack.
+pub const MAX_DEPTH: usize = 32;
+
 /// Whether a reader of settings passes over a key as that of a lock or an election. `name` follows the reader's prefix.
 ///
 /// Directly below the prefix, one with a value stays, because services publish their addresses under the ids of their leases.

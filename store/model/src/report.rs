@@ -40,6 +40,8 @@ pub enum ItemKind<'a> {
     Rollouts,
     /// Its result is a further prefix of a set that has rejected a change.
     Prefix,
+    /// Its result is a key with a plain value, which the service would also read as a secret.
+    PlainSecret,
     /// A rejected change, and not a stopped service, has made the hook fail.
     Fallback,
     /// The report says "rejected", but a search has yet to decide that.
@@ -90,6 +92,7 @@ impl ItemKind<'_> {
             Self::Health | Self::HealthUnchecked => "health",
             Self::Rollouts => "rollouts",
             Self::Prefix => "prefix",
+            Self::PlainSecret => "plain-secret",
             Self::Fallback => "fallback",
             Self::Search => "search",
             Self::Stopped => "stopped",

@@ -9,6 +9,8 @@ mod fields;
 mod fit;
 #[cfg(feature = "schema-checks")]
 mod prepare;
+#[cfg(feature = "schema-checks")]
+mod secrets;
 #[cfg(test)]
 #[cfg(feature = "schema-checks")]
 mod tests;

@@ -1,7 +1,7 @@
 //! Transactions: conditions with operations for both outcomes, applied in one revision.
 //!
-//! The limit is [`holdfast_proto::limits::TRANSACTION_OPERATIONS`] operations, including nested
-//! ones.
+//! The limit is [`holdfast_proto::limits::LARGE_TRANSACTION_OPERATIONS`] operations, including
+//! nested ones.
 
 use holdfast_proto::{Key, KeyRange, LeaseId, Revision, Value, v1};
 use holdfast_seal::{Secret, SecretType};
@@ -165,6 +165,18 @@ impl Condition {
             Relation::Equal,
             Target::Modified(revision),
         )
+    }
+
+    /// Requires that no key without a lease was written or deleted since `revision`, at which the range had `count` of them.
+    /// Needs cluster version 5.
+    #[doc(hidden)]
+    pub fn unleased_unchanged(range: KeyRange, revision: u64, count: u64) -> Self {
+        let unleased = v1::compare::Unleased { revision, count };
+        Self(v1::Compare {
+            range: Some(range.into()),
+            relation: v1::compare::Relation::Equal.into(),
+            target: Some(v1::compare::Target::Unleased(unleased)),
+        })
     }
 
     /// Requires that the key has this value.

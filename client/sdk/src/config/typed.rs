@@ -17,6 +17,7 @@ pub(crate) mod memory;
 mod nulls;
 mod open;
 mod override_watcher;
+mod plain_secrets;
 mod replica_start;
 mod sources;
 mod start;

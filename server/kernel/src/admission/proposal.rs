@@ -127,12 +127,16 @@ impl NodeContext {
         {
             return Err(Reason::NoQuorum.status(why).into());
         }
-        parse(command)?;
+        let needed_version = match parse(command)?.body {
+            holdfast_core::Body::Transact(transaction) => transaction.needed_version(),
+            _ => 0,
+        };
         if !founds {
             self.founded()?;
         }
         if !founds && !raises_version {
             cluster_version::until_writable(self, deadline).await?;
+            cluster_version::admit_transaction(self, needed_version, deadline).await?;
         }
         #[expect(clippy::disallowed_methods, reason = "this is the one place")]
         let proposed = self.replica.propose(bytes, deadline.into());

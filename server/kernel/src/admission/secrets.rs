@@ -66,10 +66,10 @@ impl NodeContext {
 pub(super) fn seal(keys: &Keys, state: &State, change: &mut Change) -> Result<u64, Status> {
     let mut puts = change.puts_mut();
     puts.retain(|put| put.secret.is_some());
-    if puts.len() > limits::TRANSACTION_OPERATIONS {
+    if puts.len() > limits::LARGE_TRANSACTION_OPERATIONS {
         return Err(Reason::TooMany.status(format!(
             "a transaction has at most {} operations; split it",
-            limits::TRANSACTION_OPERATIONS
+            limits::LARGE_TRANSACTION_OPERATIONS
         )));
     }
     let mut version = 0;

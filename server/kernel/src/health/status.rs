@@ -432,7 +432,7 @@ fn limits_of(state: &State) -> Vec<v1::Limit> {
         limit(
             "transaction",
             0,
-            limits::TRANSACTION_OPERATIONS as u64,
+            limits::LARGE_TRANSACTION_OPERATIONS as u64,
             "operations",
         ),
     ]

@@ -2,6 +2,7 @@
 
 mod index;
 mod problems;
+mod usage;
 
 use holdfast_core::{
     State,

@@ -16,12 +16,11 @@ impl TryFrom<v1::Transaction> for Transaction {
 
     fn try_from(wire: v1::Transaction) -> Result<Self, CommandError> {
         let parsed = parse_transaction(wire, limits::TRANSACTION_DEPTH)?;
-        let steps = parsed.operations().max(parsed.compares());
         check_limit(
             "the transaction",
             "operations a transaction",
-            steps,
-            limits::TRANSACTION_OPERATIONS,
+            parsed.size(),
+            limits::LARGE_TRANSACTION_OPERATIONS,
         )?;
         Ok(parsed)
     }
@@ -157,7 +156,7 @@ impl TryFrom<v1::Compare> for Compare {
     type Error = CommandError;
 
     fn try_from(wire: v1::Compare) -> Result<Self, CommandError> {
-        use v1::compare::{Relation as WireRelation, Target as WireTarget};
+        use v1::compare::{Relation as WireRelation, Target as WireTarget, Unleased};
         let relation = match WireRelation::try_from(wire.relation) {
             Ok(WireRelation::Equal) => Relation::Equal,
             Ok(WireRelation::NotEqual) => Relation::NotEqual,
@@ -179,6 +178,9 @@ impl TryFrom<v1::Compare> for Compare {
             WireTarget::Lease(number) => Target::Lease(number),
             WireTarget::Value(value) => Target::Value(parse_value(value)?),
             WireTarget::Canonical(value) => Target::Canonical(parse_value(value)?),
+            WireTarget::Unleased(Unleased { revision, count }) => {
+                Target::Unleased { revision, count }
+            }
         };
         Ok(Self {
             range: parse_range(wire.range)?,
@@ -258,7 +260,7 @@ impl From<DeleteOperation> for v1::DeleteOperation {
 
 impl From<Compare> for v1::Compare {
     fn from(compare: Compare) -> Self {
-        use v1::compare::{Relation as WireRelation, Target as WireTarget};
+        use v1::compare::{Relation as WireRelation, Target as WireTarget, Unleased};
         let relation = match compare.relation {
             Relation::Equal => WireRelation::Equal,
             Relation::NotEqual => WireRelation::NotEqual,
@@ -275,6 +277,9 @@ impl From<Compare> for v1::Compare {
                 Target::Lease(number) => WireTarget::Lease(number),
                 Target::Value(value) => WireTarget::Value(value.into()),
                 Target::Canonical(value) => WireTarget::Canonical(value.into()),
+                Target::Unleased { revision, count } => {
+                    WireTarget::Unleased(Unleased { revision, count })
+                }
             }),
         }
     }

@@ -86,12 +86,12 @@ fn transaction_size_and_depth_are_limited() {
     let parse = |transaction| {
         Command::decode(Command::internal("node/n1", Body::Transact(transaction)).encode())
     };
-    parse(many(limits::TRANSACTION_OPERATIONS)).unwrap();
-    let error = parse(many(limits::TRANSACTION_OPERATIONS + 1)).unwrap_err();
+    parse(many(limits::LARGE_TRANSACTION_OPERATIONS)).unwrap();
+    let error = parse(many(limits::LARGE_TRANSACTION_OPERATIONS + 1)).unwrap_err();
     assert_too_large(
         error,
         "operations a transaction",
-        limits::TRANSACTION_OPERATIONS,
+        limits::LARGE_TRANSACTION_OPERATIONS,
     );
     let nested = |depth| {
         (1..depth).fold(many(1), |inner, _| Transaction {

@@ -180,12 +180,16 @@ fn compare(random: &mut Random) -> Compare {
             Relation::Greater,
             Relation::Less,
         ]),
-        target: match random.below(6) {
+        target: match random.below(7) {
             0 => Target::Version(random.below(3)),
             1 => Target::Created(random.below(6)),
             2 => Target::Modified(random.below(12)),
             3 => Target::Lease(random.below(4)),
             4 => Target::Canonical(value(random)),
+            5 => Target::Unleased {
+                revision: random.below(40),
+                count: random.below(3),
+            },
             _ => Target::Value(value(random)),
         },
     }

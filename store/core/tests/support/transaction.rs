@@ -159,6 +159,16 @@ fn holds(keys: &Keys, compare: &Compare) -> bool {
         .filter(|(key, _)| compare.range.contains(key))
         .map(|(_, item)| item)
         .collect();
+    if let Target::Unleased { revision, count } = compare.target {
+        let unleased: Vec<_> = found.iter().filter(|item| item.lease == 0).collect();
+        let is_equal =
+            unleased.len() as u64 == count && unleased.iter().all(|it| it.modified <= revision);
+        return match compare.relation {
+            Relation::Equal => is_equal,
+            Relation::NotEqual => !is_equal,
+            Relation::Greater | Relation::Less => false,
+        };
+    }
     if !found.is_empty() {
         return found.into_iter().all(|item| holds_for(compare, Some(item)));
     }
@@ -184,6 +194,7 @@ fn holds_for(compare: &Compare, item: Option<&Item>) -> bool {
         (Target::Created(target), item) => (item.map_or(0, |item| item.created), target),
         (Target::Modified(target), item) => (item.map_or(0, |item| item.modified), target),
         (Target::Lease(target), item) => (item.map_or(0, |item| item.lease), target),
+        (Target::Unleased { .. }, _) => unreachable!("it is compared with the whole range"),
     };
     match compare.relation {
         Relation::Equal => number == *target,

@@ -8,7 +8,7 @@ use serde_json::Value as Json;
 
 use super::{ConfigSchema, FieldDescription, UnknownField, fields, prepare, tree};
 use crate::{
-    layer::{Selector, marks_empty, marks_null, split_name},
+    layer::{Selector, marks_empty, marks_null, split_setting},
     rollout,
 };
 
@@ -87,7 +87,8 @@ impl SchemaChecker {
         &self.schema
     }
 
-    /// Checks the keys under the prefix as a service at this place would read them. Secrets are not checked.
+    /// Checks the keys under the prefix as a service at this place would read them. The values of secrets are not checked.
+    /// A schema that was generated from a type refuses a secret for a plain field.
     pub fn check<'a>(
         &self,
         place: &impl AsRef<Selector>,
@@ -102,7 +103,7 @@ impl SchemaChecker {
             else {
                 continue;
             };
-            match split_name(name) {
+            match split_setting(name) {
                 Ok((rollout::INSTANCES_FIELD, _)) => {}
                 Ok(_) if marks_null(key.as_bytes()) => {}
                 Ok(_) if marks_empty(key.as_bytes()) && !self.schema.lenient => {}

@@ -235,7 +235,7 @@ pub(super) fn resolve<'s>(root: &'s Json, mut schema: &'s Json) -> &'s Json {
     schema
 }
 
-fn alternatives(schema: &Json) -> impl Iterator<Item = &Json> {
+pub(super) fn alternatives(schema: &Json) -> impl Iterator<Item = &Json> {
     let all = ["allOf", "anyOf", "oneOf"].into_iter();
     let lists = all.filter_map(|name| schema.get(name)?.as_array());
     lists.flatten()

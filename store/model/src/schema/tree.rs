@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use holdfast_proto::{Value, name};
 use serde_json::{Map, Value as Json};
 
-use super::{ConfigSchema, SchemaProblem, fit::fit};
+use super::{ConfigSchema, SchemaProblem, fit::fit, secrets};
 use crate::setting::{Clash, Content, Scalar, Setting};
 
 /// The fields of a configuration as JSON.
@@ -43,7 +43,8 @@ impl Document {
                 found: None,
             },
         });
-        (document, problems.collect())
+        let secrets = secrets::refused(&schema.schema, &settings);
+        (document, problems.chain(secrets).collect())
     }
 
     fn note_unknown(&mut self, pointer: &str, content: &Content<()>) {

@@ -1,10 +1,8 @@
-//! Forms in a cluster: other writers, leased keys, limits and destroyed secrets.
+//! Forms in a cluster: other writers, leased keys and destroyed secrets.
 
 use std::{collections::BTreeMap, time::Duration};
 
-use holdfast_client::{
-    DestroyOptions, LockOptions, PutOptions, Revision, SaveError, Secret, limits,
-};
+use holdfast_client::{DestroyOptions, LockOptions, PutOptions, Revision, SaveError, Secret};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -106,24 +104,6 @@ async fn leased_keys_are_no_part_of_a_form_and_cause_no_conflict() {
     }
     assert_eq!(config.load().password.as_ref().unwrap().expose(), "first");
     assert_eq!(config.load().host.as_deref(), Some("here"));
-}
-
-#[tokio::test]
-async fn a_save_checks_as_many_keys_as_fit_into_a_transaction() {
-    let cluster = Cluster::start().await;
-    let config = cluster.open::<BTreeMap<String, u8>>("app/").await;
-    let entries = |count: usize| (0..count).map(|it| (it.to_string(), 1)).collect();
-    let max = limits::TRANSACTION_OPERATIONS - 1;
-    edit(&config, |it| *it = entries(max)).await.unwrap();
-    edit(&config, |it| it["0"] = json!(2)).await.unwrap();
-    let beyond = edit(&config, |it| *it = entries(max + 1)).await;
-    assert_refused(
-        beyond,
-        "the settings have 512 keys, but a save can check only 511",
-    );
-    let renamed = (0..max).map(|it| (format!("new{it}"), 1)).collect();
-    let replaced = edit(&config, |it| *it = renamed).await;
-    assert_refused(replaced, "the settings have 1022 keys");
 }
 
 #[tokio::test]

@@ -100,7 +100,7 @@ impl<T: DeserializeOwned> Config<T> {
     /// * [`SaveError::Conflict`] if settings were changed or deleted since the form was made.
     /// * [`SaveError::Rejected`] if the configuration would reject the result, and [`SaveError::Field`] if a value cannot be
     ///   stored as it is in the form. Show their message, which says what to correct.
-    /// * [`SaveError::TooManyKeys`] if the settings have more than 511 keys.
+    /// * [`SaveError::TooManyKeys`] if the save writes and deletes more than 2,047 keys.
     /// * [`SaveError::Read`] or [`SaveError::Write`] if no majority answers, or if the cluster refuses the request.
     /// * [`SaveError::NoStore`] if the configuration is fixed or comes from a file.
     ///

@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use holdfast_model::{
-    layer::{Layer, Selector, drop_outdated_marks, is_lock, marks_null, split_name},
+    layer::{Layer, Selector, drop_outdated_marks, is_lock, marks_null, split_setting},
     rollout,
 };
 
@@ -206,7 +206,7 @@ pub(super) fn settings<'a>(
 /// Splits a key into field and layer.
 pub(super) fn split<'a>(prefix: &str, entry: &'a Entry) -> Result<(&'a str, Layer), &'static str> {
     let text = std::str::from_utf8(entry.key.as_bytes()).map_err(|_| "it is not valid UTF-8")?;
-    split_name(text.strip_prefix(prefix).unwrap_or(text))
+    split_setting(text.strip_prefix(prefix).unwrap_or(text))
 }
 
 #[cfg(test)]

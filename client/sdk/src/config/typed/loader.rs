@@ -9,7 +9,7 @@ use std::{
 };
 
 use holdfast_model::{
-    layer::{marks_empty, split_name},
+    layer::{marks_empty, split_setting},
     setting::{Clash, Origin},
 };
 use holdfast_proto::{Key, name::decode_or_keep};
@@ -132,7 +132,7 @@ impl<T: DeserializeOwned> ConfigLoader<T> {
         let (prefix, selector) = (self.prefix.clone(), place.selector.clone());
         let is_ignored: fn(&str) -> bool = unused::is_ignored::<T>;
         Arc::new(move |key| {
-            split_name(name_of(key, &prefix)).is_ok_and(|(field, layer)| {
+            split_setting(name_of(key, &prefix)).is_ok_and(|(field, layer)| {
                 selector.rank(&layer, true).is_some() && !is_ignored(field)
             })
         })

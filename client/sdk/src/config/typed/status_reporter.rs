@@ -8,7 +8,7 @@ use tokio::{
     time::{Instant, MissedTickBehavior},
 };
 
-use super::{ConfigError, Shared, layers::Place, loader::ConfigLoader};
+use super::{ConfigError, Shared, layers::Place, loader::ConfigLoader, plain_secrets};
 use crate::{
     CacheStatus, Mirror, Origin, Report, ReportItem, ReportState, ReportedOverride, Reporter,
     Rollout, Subject, cache::ReportShare,
@@ -113,7 +113,7 @@ impl<T: Send + Sync> StatusReporter<T> {
 }
 
 impl<T> StatusReporter<T> {
-    /// The schema and the service's own health, which servers of every version store as items.
+    /// The schema, the service's own health and its plain secrets, which servers of every version store as items.
     fn items(&self) -> Vec<ReportItem> {
         let schema = self.schema.as_ref().map(|key| ReportItem {
             name: key.clone(),
@@ -125,7 +125,9 @@ impl<T> StatusReporter<T> {
             ..ReportItem::default()
         };
         let all = schema.into_iter().chain(health).chain([rollouts]);
-        all.collect()
+        let loaded = self.shared.loaded.load();
+        all.chain(plain_secrets::items(&loaded.plain_secrets))
+            .collect()
     }
 }
 

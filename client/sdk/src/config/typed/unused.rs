@@ -2,6 +2,7 @@
 
 use std::{fmt, iter};
 
+use holdfast_model::layer::MAX_DEPTH;
 use holdfast_proto::name::decode_or_keep;
 use serde::de::{
     self, DeserializeOwned, Deserializer, IntoDeserializer, Visitor, value::MapDeserializer,
@@ -11,6 +12,9 @@ use crate::user_code::catch_panic;
 
 /// Offers only this field to the type. With `flatten` and tagged enums the answer depends on other values, and is `false`.
 pub(super) fn is_ignored<T: DeserializeOwned>(field: &str) -> bool {
+    // A recursive type would descend into every part. What it ignores, it ignores with all parts below.
+    let end = field.match_indices('/').nth(MAX_DEPTH);
+    let field = end.map_or(field, |(end, _)| &field[..end]);
     let is_ignored = || matches!(T::deserialize(Probe(field)), Err(Outcome::Ignored));
     // A type that unwraps panics here, because the probe gives it only errors.
     catch_panic(is_ignored).unwrap_or(false)

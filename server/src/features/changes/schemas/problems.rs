@@ -14,9 +14,9 @@ use holdfast_model::{
     rollout,
     schema::{ConfigSchema, SchemaChecker, SchemaProblem},
 };
-use holdfast_proto::{Key, KeyRange, Timestamp, limits};
+use holdfast_proto::{Key, KeyRange};
 
-use super::{Published, check_author, users};
+use super::{Published, check_author};
 
 fn objection(schema: &ConfigSchema, problem: &SchemaProblem) -> Objection {
     let (prefix, service) = (
@@ -91,28 +91,6 @@ impl Published {
             );
         }
         found
-    }
-
-    /// Whether a service with this schema may still run: an instance has reported it, or it is the newest one of its
-    /// service that has an effect.
-    fn is_in_use(&self, state: &State, key: &Key, schema: &ConfigSchema, now: Timestamp) -> bool {
-        if users(state, key, schema).next().is_some() {
-            return true;
-        }
-        let written = |key: &Key| {
-            state
-                .get(key.as_bytes())
-                .map(|entry| (entry.meta.revision, state.corrected_time(entry.meta.at)))
-        };
-        let is_old =
-            written(key).is_none_or(|(_, at)| now.millis_since(at) > limits::FLEET_KEPT_MS);
-        let is_replaced = self.valid().any(|(other_key, other)| {
-            let other = other.schema();
-            (&other.prefix, &other.service) == (&schema.prefix, &schema.service)
-                && written(other_key) > written(key)
-                && check_author(state, other_key, other).is_ok()
-        });
-        !(is_replaced || (schema.reported && is_old))
     }
 }
 

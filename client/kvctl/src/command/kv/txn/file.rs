@@ -49,7 +49,7 @@ pub(super) enum FileError {
     Syntax(#[from] serde_json::Error),
     #[error("it contains no operations")]
     Empty,
-    #[error("it contains {0} operations, the maximum is {max}; split it", max = limits::TRANSACTION_OPERATIONS)]
+    #[error("it contains {0} operations, the maximum is {max}; split it", max = limits::LARGE_TRANSACTION_OPERATIONS)]
     TooLarge(usize),
     #[error(
         "transactions can be nested at most {} deep",
@@ -110,7 +110,7 @@ pub(super) fn parse(text: &str) -> Result<Parsed, FileError> {
     if operations == 0 {
         return Err(FileError::Empty);
     }
-    if operations > limits::TRANSACTION_OPERATIONS {
+    if operations > limits::LARGE_TRANSACTION_OPERATIONS {
         return Err(FileError::TooLarge(operations));
     }
     Ok(Parsed {
@@ -381,8 +381,8 @@ mod tests {
 
     #[test]
     fn transactions_over_the_limits_are_rejected_locally() {
-        let many = vec![r#"{"get": "a"}"#; limits::TRANSACTION_OPERATIONS + 1].join(",");
-        assert!(error(&format!(r#"{{"then": [{many}]}}"#)).contains("513 operations"));
+        let many = vec![r#"{"get": "a"}"#; limits::LARGE_TRANSACTION_OPERATIONS + 1].join(",");
+        assert!(error(&format!(r#"{{"then": [{many}]}}"#)).contains("2049 operations"));
         let mut deep = r#"{"get": "a"}"#.to_owned();
         for _ in 0..limits::TRANSACTION_DEPTH {
             deep = format!(r#"{{"txn": {{"then": [{deep}]}}}}"#);

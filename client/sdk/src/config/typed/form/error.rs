@@ -1,6 +1,6 @@
 //! Errors of forms. No message contains a value.
 
-use super::FieldPath;
+use super::{FieldPath, store::MAX_CHANGES};
 use crate::{ConfigError, FieldError, ReadError, WriteError};
 
 /// Why a form could not be made or saved.
@@ -18,17 +18,15 @@ pub enum SaveError {
     /// A field cannot be stored so that it reads back as it is in the form.
     #[error("{0}; nothing was saved")]
     Field(FieldError),
-    /// The settings have more keys than one save can check, because each key needs a condition in
-    /// its transaction.
-    #[error(
-        "the settings have {keys} keys, but a save can check only {max}; nothing was saved, divide them among several prefixes"
-    )]
+    /// The save writes and deletes more keys than fit into one transaction. Or the settings have
+    /// more than 511 keys, and the cluster has a node from before release 0.3.0.
+    #[error("{}", too_many_keys(*keys, *max))]
     #[non_exhaustive]
     TooManyKeys {
-        /// The number of keys below the prefix, before or after the save, or of the keys that the
-        /// save writes and deletes.
+        /// The number of keys that the save writes and deletes. With an older node, it can also be
+        /// the number of keys below the prefix, before or after the save.
         keys: usize,
-        /// The largest number of keys that a save can check.
+        /// The largest number that is possible.
         max: usize,
     },
     /// The configuration is fixed, or comes from a file.
@@ -45,5 +43,17 @@ pub enum SaveError {
 impl SaveError {
     pub(super) fn at(field: &FieldPath, message: impl Into<String>) -> Self {
         Self::Field(FieldError::new(message).at(field.iter().rev().cloned().collect()))
+    }
+}
+
+fn too_many_keys(keys: usize, max: usize) -> String {
+    if max == MAX_CHANGES {
+        format!(
+            "the save changes {keys} keys, but can change only {max}; nothing was saved, make the change in several steps"
+        )
+    } else {
+        format!(
+            "the settings have {keys} keys, but a save can check only {max} until all nodes are upgraded; nothing was saved"
+        )
     }
 }

@@ -1,17 +1,18 @@
 //! Reads the keys of a prefix, and writes them if they are unchanged: in a cluster, or in a [`MemoryStore`].
 
-use std::{sync::Arc, time::Instant};
+use std::{collections::BTreeSet, sync::Arc, time::Instant};
 
 use aws_lc_rs::digest::{Context, SHA256};
 
 use super::SaveError;
 use crate::{
     Client, Condition, Entry, Key, KeyRange, Mirror, Operation, RangeOptions, ReadError, Reason,
-    RevealOptions, Revision, Secret, Transaction,
+    RevealOptions, Revision, Secret, Transaction, WriteError,
     config::{
         typed::{
             keys::{Keys, Write},
             memory::MemoryStore,
+            plain_secrets,
         },
         values::{no_new_keys, too_busy},
     },
@@ -83,6 +84,32 @@ impl Store {
         Ok(())
     }
 
+    /// Those of these plain values that can become secrets without cutting off another instance.
+    pub(super) async fn may_encrypt(
+        &self,
+        prefix: &str,
+        own_instance: Option<&str>,
+        keys: BTreeSet<Key>,
+    ) -> BTreeSet<Key> {
+        match self {
+            Self::Cluster { client, .. } if !keys.is_empty() => {
+                let listed = plain_secrets::listed_by_all(client, prefix, own_instance, keys);
+                // A later save tries again, and the status names these keys until then.
+                listed.await.unwrap_or_default()
+            }
+            _ => keys,
+        }
+    }
+
+    /// Fails if the changes do not fit into one transaction.
+    pub(super) fn check_size(stored: &Keys, draft: &Keys) -> Result<(), SaveError> {
+        let (keys, max) = (draft.writes_since(stored).len(), MAX_CHANGES);
+        if keys > max {
+            return Err(SaveError::TooManyKeys { keys, max });
+        }
+        Ok(())
+    }
+
     /// Replaces `stored` with `draft` in one revision, and returns that.
     pub(super) async fn write(
         &self,
@@ -91,16 +118,10 @@ impl Store {
         draft: &Keys,
         note: String,
     ) -> Result<u64, SaveError> {
-        let writes = draft.writes_since(stored).len();
-        if writes == 0 {
+        if draft.writes_since(stored).is_empty() {
             return Ok(stored.revision);
         }
-        let keys = stored.stored().count().max(draft.stored().count());
-        let keys = keys.max(writes);
-        if keys > MAX_KEYS {
-            let max = MAX_KEYS;
-            return Err(SaveError::TooManyKeys { keys, max });
-        }
+        Self::check_size(stored, draft)?;
         match self {
             Self::Cluster { client, .. } => write(client, prefix, stored, draft, note).await,
             Self::Memory(store) => {
@@ -139,7 +160,6 @@ async fn read(client: &Client, prefix: &str, at: Option<Revision>) -> Result<Key
     Ok(Keys::of(page.revision, entries))
 }
 
-/// A new leased key also fails the condition on the range. It is no conflict, so the write is repeated.
 async fn write(
     client: &Client,
     prefix: &str,
@@ -148,9 +168,6 @@ async fn write(
     note: String,
 ) -> Result<u64, SaveError> {
     let mut transaction = Transaction::new();
-    for entry in stored.stored() {
-        transaction = transaction.when(Condition::modified_at(&entry.key, entry.modified));
-    }
     let mut written = Vec::new();
     for (key, write) in draft.writes_since(stored) {
         transaction = transaction.then(match write {
@@ -159,6 +176,46 @@ async fn write(
             Write::Deletion => Operation::delete(&key),
         });
         written.push(key);
+    }
+    let keys = stored.stored().count().max(draft.stored().count());
+    let keys = keys.max(written.len());
+    if keys <= MAX_SINGLE_CONDITIONS {
+        return write_if_each_unchanged(client, prefix, stored, transaction, &written, note).await;
+    }
+
+    let (range, count) = (KeyRange::prefix(prefix), stored.stored().count() as u64);
+    let unchanged = Condition::unleased_unchanged(range, stored.revision, count);
+    transaction = transaction.when(unchanged.clone());
+    // A running program may have taken such a key meanwhile, and the write would end its lease.
+    for created in written
+        .iter()
+        .filter(|it| !stored.entries.contains_key(*it))
+    {
+        transaction = transaction.when(Condition::absent(created));
+    }
+    match client.transact(transaction, note).await {
+        Ok(transacted) if transacted.succeeded => Ok(transacted.revision),
+        Ok(_) => Err(SaveError::Conflict),
+        Err(error) if may_be_too_new(&error) && is_refused_alone(client, unchanged).await => {
+            let max = MAX_SINGLE_CONDITIONS;
+            Err(SaveError::TooManyKeys { keys, max })
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Works before cluster version 5. A new leased key also fails the condition on the range. It is no conflict, so the write
+/// is repeated.
+async fn write_if_each_unchanged(
+    client: &Client,
+    prefix: &str,
+    stored: &Keys,
+    mut transaction: Transaction,
+    written: &[Key],
+    note: String,
+) -> Result<u64, SaveError> {
+    for entry in stored.stored() {
+        transaction = transaction.when(Condition::modified_at(&entry.key, entry.modified));
     }
     let deadline = Instant::now() + client.timeout();
     let mut revision = stored.revision;
@@ -178,6 +235,24 @@ async fn write(
     Err(too_busy(prefix).into())
 }
 
+/// How old nodes, and new ones before cluster version 5, refuse a large save. These errors also have other causes.
+fn may_be_too_new(error: &WriteError) -> bool {
+    matches!(
+        error,
+        WriteError::Invalid { .. }
+            | WriteError::Refused {
+                reason: Reason::TooLarge | Reason::TooMany,
+                ..
+            }
+    )
+}
+
+/// Unlike a question for the cluster's version, this needs no further right.
+async fn is_refused_alone(client: &Client, condition: Condition) -> bool {
+    let tried = client.transact(Transaction::new().when(condition), "");
+    tried.await.is_err_and(|error| may_be_too_new(&error))
+}
+
 /// Whether a reveal has failed because of its secret, and not because of the cluster.
 fn is_about_secret(error: &ReadError) -> bool {
     matches!(
@@ -193,5 +268,7 @@ fn is_about_secret(error: &ReadError) -> bool {
     )
 }
 
-/// Each key needs a condition, and the range needs one.
-const MAX_KEYS: usize = limits::TRANSACTION_OPERATIONS - 1;
+/// The keys that a save can write and delete. Each new key needs a condition, and the range needs one.
+pub(super) const MAX_CHANGES: usize = limits::LARGE_TRANSACTION_OPERATIONS - 1;
+/// Up to this number of keys, each gets its own condition.
+const MAX_SINGLE_CONDITIONS: usize = limits::TRANSACTION_OPERATIONS - 1;
