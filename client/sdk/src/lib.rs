@@ -136,7 +136,7 @@ pub mod testing {
 #[doc(inline)]
 pub use cache::StartPolicy;
 pub use client::Client;
-pub use config::typed::{Config, ConfigBuilder, ConfigError, Form, Place, SaveError};
+pub use config::typed::{Config, ConfigBuilder, ConfigEditor, ConfigError, Form, Place, SaveError};
 pub use context::{Context, ContextError};
 pub use coordination::{lease::Lease, lock::LockGuard};
 pub use core_dump::forbid_core_dumps;

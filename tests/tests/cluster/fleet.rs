@@ -86,7 +86,10 @@ async fn fleet_reports_survive_failovers_and_restarts_and_use_no_revision() {
         (entry.report.revision, entry.report.offered),
         (first, refused)
     );
-    assert_eq!(entry.report.detail, "number: expected u64, found text");
+    assert_eq!(
+        entry.report.detail,
+        "number: expected a whole number from 0 to 18446744073709551615, found text"
+    );
     let table = kvctl(&cluster.context_file(), &["fleet", "shop/"]).await;
     let table = table.success();
     let row = table.lines().nth(1).unwrap();
@@ -95,7 +98,7 @@ async fn fleet_reports_survive_failovers_and_restarts_and_use_no_revision() {
         "shop/",
         "one",
         "not",
-        "expected u64, found text",
+        "expected a whole number from 0 to 18446744073709551615, found text",
     ] {
         assert!(row.contains(word), "{word}: {table}");
     }

@@ -10,6 +10,7 @@ use super::{Cache, CacheError};
 use crate::{Client, Secret};
 
 /// A folder, and a key unless the client's own is used.
+#[derive(Clone)]
 pub(crate) struct CacheLocation {
     pub(crate) folder: PathBuf,
     pub(crate) key: Option<Secret<[u8; 32]>>,

@@ -2,6 +2,7 @@
 //! validated.
 
 mod deserialize;
+mod environment;
 mod error;
 mod explain;
 mod fallback;
@@ -23,11 +24,12 @@ mod sources;
 mod start;
 mod status_reporter;
 mod unused;
+mod wording;
 
 pub use self::{
     error::{ConfigError, FieldError},
     explain::{ConfigLayers, LayerEntry},
-    form::{Form, SaveError, Saved},
+    form::{ConfigEditor, Form, SaveError, Saved},
     layers::{Chosen, InvalidKey, Place},
     open::ConfigBuilder,
 };
@@ -163,9 +165,10 @@ pub struct Rejected {
 /// The origin of a field's value, from [`Config::explain`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Explanation {
-    /// The layer from which the value comes.
+    /// The layer from which the value comes. An [environment variable](ConfigBuilder::env) has [`Layer::Override`], the
+    /// author `environment`, and its name as the note.
     pub layer: Layer,
-    /// The key that holds the value; `None` for a default or an emergency override.
+    /// The key that holds the value; `None` for a default, a variable or an emergency override.
     pub key: Option<Key>,
     /// The revision of the value.
     pub revision: Option<Revision>,

@@ -284,7 +284,7 @@ async fn an_invalid_state_at_the_start_falls_back_to_the_cache() {
     .await;
     let error = config.status().rejected.unwrap().error.to_string();
     assert!(
-        error.contains("name: expected a string, found float"),
+        error.contains("name: expected text, found a number with a point"),
         "{error}"
     );
     let good = client.put("shop/name", "good").await.unwrap().revision;

@@ -166,17 +166,24 @@ async fn an_invalid_state_is_rejected_and_reported() {
         (
             "billing/timeout",
             "hunter2".into(),
-            &["timeout:", "expected u64", "found text"],
+            &[
+                "timeout:",
+                "expected a whole number from 0 to 18446744073709551615",
+                "found text",
+            ],
         ),
         (
             "billing/timeout",
             Value::Integer(-7_171_717_171),
-            &["timeout:", "expected u64"],
+            &[
+                "timeout:",
+                "expected a whole number from 0 to 18446744073709551615",
+            ],
         ),
         (
             "billing/retries",
             Value::Integer(7_171_717_171),
-            &["retries:", "expected u8"],
+            &["retries:", "expected a whole number from 0 to 255"],
         ),
         (
             "billing/mode",
@@ -186,7 +193,11 @@ async fn an_invalid_state_is_rejected_and_reported() {
         (
             "billing/limits",
             Value::Json(r#"{"x": "hunter2"}"#.into()),
-            &["limits.x:", "expected i32", "found text"],
+            &[
+                "limits.x:",
+                "expected a whole number from -2147483648 to 2147483647",
+                "found text",
+            ],
         ),
         (
             "billing/limits",
@@ -196,12 +207,12 @@ async fn an_invalid_state_is_rejected_and_reported() {
         (
             "billing/database/port",
             "hunter2".into(),
-            &["database.port:", "expected u16"],
+            &["database.port:", "expected a whole number from 0 to 65535"],
         ),
         (
             "billing/hosts",
             "hunter2".into(),
-            &["hosts:", "expected a sequence", "found text"],
+            &["hosts:", "expected a list", "found text"],
         ),
         (
             "billing/timeout",

@@ -65,7 +65,10 @@ async fn a_configuration_reports_accepted_and_rejected_revisions() {
     })
     .await;
     assert_eq!((report.revision, report.offered), (first, bad));
-    assert_eq!(report.detail, "number: expected u64, found text");
+    assert_eq!(
+        report.detail,
+        "number: expected a whole number from 0 to 18446744073709551615, found text"
+    );
 
     let good = client.put("shop/number", "2").await.unwrap().revision.get();
     let report = reported(&cluster, "the change is accepted", |report| {
@@ -86,7 +89,10 @@ async fn a_failed_start_is_reported() {
     let report = cluster.shared.state().reports.last().unwrap().clone();
     assert_eq!(report.state(), FleetState::Rejected);
     assert_eq!((report.revision, report.offered), (0, revision));
-    assert_eq!(report.detail, "number: expected u64, found text");
+    assert_eq!(
+        report.detail,
+        "number: expected a whole number from 0 to 18446744073709551615, found text"
+    );
 }
 
 #[tokio::test]

@@ -64,7 +64,10 @@ fn flattened_and_tagged_types_read_secrets_and_numbers_from_text() {
 
     store.put("a/port", "eighty");
     let error = config.status().rejected.unwrap().error;
-    assert_eq!(error.to_string(), "port: expected u16, found text");
+    assert_eq!(
+        error.to_string(),
+        "port: expected a whole number from 0 to 65535, found text"
+    );
 
     store.put_secret("a/pin", "1234");
     store.put_secret("a/key", vec![0xff, 0]);

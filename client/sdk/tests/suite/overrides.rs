@@ -220,7 +220,11 @@ async fn an_invalid_override_changes_nothing_and_is_reported() {
     problem(&config, "not a valid emergency override").await;
     assert_eq!(config.load().number, 42);
     home.place(HOUR, "number = \"hunter2\"\n");
-    problem(&config, "number: expected u64, found text").await;
+    problem(
+        &config,
+        "number: expected a whole number from 0 to 18446744073709551615, found text",
+    )
+    .await;
     let status = config.status();
     assert_eq!((config.load().number, status.rejected), (42, None));
     assert!(!format!("{:?}", config.status()).contains("hunter2"));
@@ -314,7 +318,11 @@ async fn a_service_starts_despite_an_invalid_override() {
     home.place(HOUR, "number = \"x\"\n");
     let config = home.open().await;
     assert_eq!(config.load().number, 7);
-    problem(&config, "number: expected u64, found text").await;
+    problem(
+        &config,
+        "number: expected a whole number from 0 to 18446744073709551615, found text",
+    )
+    .await;
     home.place(HOUR, "number = 42\n");
     number_is(&config, 42).await;
     assert_eq!(config.status().override_problem, None);

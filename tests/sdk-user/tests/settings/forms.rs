@@ -73,7 +73,11 @@ async fn a_save_that_would_be_rejected_writes_nothing() {
     let config = builder.open_blocking().unwrap();
     let revision = config.status().revision;
     for (field, value, beginning) in [
-        ("minutes", json!("soon"), "minutes: expected u32"),
+        (
+            "minutes",
+            json!("soon"),
+            "minutes: expected a whole number from 0 to 4294967295",
+        ),
         (
             "minutes",
             json!(61),
@@ -303,7 +307,7 @@ async fn an_undo_is_checked_and_brings_no_password_back_as_plaintext() {
     let form = config.form().await.unwrap();
     assert_refused(
         config.undo(&form, Revision::new(1).unwrap(), "").await,
-        "minutes: expected u32",
+        "minutes: expected a whole number from 0 to 4294967295",
     );
     assert_refused(
         config.undo(&form, Revision::new(9).unwrap(), "").await,

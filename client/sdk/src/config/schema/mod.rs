@@ -2,6 +2,7 @@
 
 #[cfg(feature = "schemas")]
 pub(super) mod generate;
+pub(super) mod optional;
 pub(super) mod publish;
 
 pub(super) use holdfast_model::schema::ConfigSchema;

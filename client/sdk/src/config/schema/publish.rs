@@ -34,6 +34,11 @@ pub(in crate::config) fn publish(client: Client, schema: ConfigSchema) -> BoxFut
     })
 }
 
+/// Publishes for a program that may exit next, and whose error must not wait for a lost cluster.
+pub(in crate::config) async fn publish_briefly(client: Client, schema: ConfigSchema) {
+    let _ = tokio::time::timeout(BRIEF_TIMEOUT, publish(client, schema)).await;
+}
+
 async fn write(client: &Client, schema: &ConfigSchema) -> Result<(), WriteError> {
     let key = schema.key().map_err(|error| WriteError::Invalid {
         message: error.to_string(),
@@ -63,4 +68,5 @@ fn is_same(stored: &Value, schema: &ConfigSchema) -> bool {
     matches!(stored, Value::Json(text) if ConfigSchema::from_json(text).is_ok_and(|stored| stored == *schema))
 }
 
+const BRIEF_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);

@@ -60,11 +60,11 @@ fn errors_name_their_field() {
     for (error, expected) in [
         (
             read::<String>(json!({"field": 1.1}), none()),
-            "field: expected a string, found float",
+            "field: expected text, found a number with a point",
         ),
         (
             read::<u8>(json!({"field": null}), json!({"field": 1})),
-            "field: expected u8, found null",
+            "field: expected a whole number from 0 to 255, found no value",
         ),
         (
             read::<Vec<u8>>(json!({"other": 1}), none()),
@@ -80,14 +80,14 @@ fn errors_name_their_field() {
         ),
         (
             read::<BTreeMap<u8, u8>>(json!({"field/1": 1, "field/x": 2}), none()),
-            "field.x: expected u8, found another name",
+            "field.x: expected a whole number from 0 to 255, found another name",
         ),
         (
             read::<Archive>(
                 json!({"field/bucket": "b"}),
                 json!({"field": {"path": "p"}}),
             ),
-            "field: data did not match any variant",
+            "field: it matches none of the allowed variants",
         ),
         (
             read::<Json>(json!({"field/5%": 1, "field/5%25": 2}), none()),
@@ -259,7 +259,10 @@ fn a_higher_layer_excuses_no_mistake_in_a_structure() {
     }
     for (mistakes, expected) in [
         (json!({"sise": 1}), "field: there is no field sise"),
-        (json!({"size": "x"}), "field.size: expected u8"),
+        (
+            json!({"size": "x"}),
+            "field.size: expected a whole number from 0 to 255",
+        ),
         (
             json!({"size": 1, "max": 2}),
             "field: the field size is set under several",
@@ -287,7 +290,7 @@ fn a_converted_override_drops_no_invalid_field_behind_its_enum() {
     }
     let keys = json!({"url": "u", "wait": "many", "path@node:n1": 7});
     let error = open::<Both>(&keys, &json!({})).unwrap_err();
-    assert!(error.contains("untagged enum Source"), "{error}");
+    assert!(error.contains("none of the allowed variants"), "{error}");
 }
 
 #[test]

@@ -5,6 +5,7 @@ use std::{fmt, path::PathBuf};
 use holdfast_proto::Key;
 use serde::de::Expected;
 
+use super::wording;
 use crate::{CacheError, ReadError, cache::StartError, user_code::Panicked};
 
 /// Why a [`Config`](crate::Config) could not be opened, or has rejected a state of its settings.
@@ -39,7 +40,7 @@ pub enum ConfigError {
         /// A key below the one with a value.
         below: Key,
     },
-    /// A field is missing, or its value does not match its type.
+    /// A field is missing, its value does not match its type, or the validator has refused it with a [`FieldError`].
     #[error(transparent)]
     Field(#[from] FieldError),
     /// The validator rejected the configuration.
@@ -87,6 +88,14 @@ pub enum ConfigError {
     /// The defaults do not serialize to fields.
     #[error("the defaults cannot be read: {0}")]
     Defaults(String),
+    /// A variable for [`crate::ConfigBuilder::env`] cannot be a field.
+    #[error("the environment variable {variable} cannot be used: {why}")]
+    Environment {
+        /// The name of the variable.
+        variable: String,
+        /// Why the variable cannot be used.
+        why: String,
+    },
     /// The cluster denies access to the settings. The cache is not used in this case.
     #[error("the configuration under {prefix} may not be read: {why}")]
     Denied {
@@ -105,7 +114,8 @@ pub enum ConfigError {
     },
 }
 
-/// A field with a value that does not match its type.
+/// What is wrong with one field. A page can show the [`message`](Self::message) beside the input that the
+/// [`path`](Self::path) names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FieldError {
     /// The path to the field, innermost part first.
@@ -118,6 +128,14 @@ pub struct FieldError {
 }
 
 impl ConfigError {
+    /// Returns the field and its message, if the error is about a field.
+    pub fn field_error(&self) -> Option<&FieldError> {
+        match self {
+            Self::Field(error) => Some(error),
+            _ => None,
+        }
+    }
+
     /// Whether the error is about the content of the prefix, and not about access to it.
     pub(super) fn is_about_content(&self) -> bool {
         matches!(
@@ -169,11 +187,48 @@ impl StartError for ConfigError {
 }
 
 impl FieldError {
+    /// Creates the error with which a [validator](crate::ConfigBuilder::validate) names its field. `path` has the names
+    /// that lead to the field, outermost first. The message must not contain secrets.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use holdfast_client::config::FieldError;
+    ///
+    /// let error = FieldError::for_field(["smtp", "port"], "use 465 or 587");
+    /// assert_eq!(error.to_string(), "smtp.port: use 465 or 587");
+    /// ```
+    pub fn for_field(
+        path: impl IntoIterator<Item = impl Into<String>>,
+        message: impl Into<String>,
+    ) -> Self {
+        let mut path: Vec<_> = path.into_iter().map(Into::into).collect();
+        path.reverse();
+        Self::new(message).at(path)
+    }
+
+    /// Returns the names that lead to the field, outermost first. An item of a list is named by its position, from 0.
+    /// There are none if the error is about the whole configuration.
+    pub fn path(&self) -> impl Iterator<Item = &str> {
+        self.path.iter().rev().map(String::as_str)
+    }
+
+    /// Returns the name of the field, such as `database.host`. The name is empty if the error is
+    /// about the whole configuration.
+    pub fn field(&self) -> String {
+        Vec::from_iter(self.path()).join(".")
+    }
+
+    /// Returns what is wrong, without the name of the field, such as "expected a whole number from 0 to 65535, found text".
+    pub fn message(&self) -> &str {
+        &self.message
+    }
+
     /// An error reported by the field's own type.
     pub(super) fn custom_error(message: impl Into<String>) -> Self {
         Self {
             is_custom: true,
-            ..Self::new(message)
+            ..Self::new(wording::message(message.into()))
         }
     }
 
@@ -202,6 +257,7 @@ impl FieldError {
 
     /// An error that states only what was expected.
     pub(super) fn expecting(expected: &dyn Expected) -> Self {
+        let expected = wording::expectation(&expected.to_string());
         Self {
             lacks_found: true,
             ..Self::new(format!("expected {expected}"))
@@ -232,20 +288,14 @@ impl FieldError {
         self
     }
 
-    pub(super) fn below(mut self, part: &str) -> Self {
-        self.path.push(part.to_owned());
+    pub(super) fn with_remark(mut self, remark: &str) -> Self {
+        self.message = format!("{}; {remark}", self.message);
         self
     }
 
-    /// The names that lead to the field, outermost first.
-    pub(super) fn path(&self) -> impl Iterator<Item = &str> {
-        self.path.iter().rev().map(String::as_str)
-    }
-
-    /// Returns the name of the field, such as `database.host`. The name is empty if the error is
-    /// about the whole configuration.
-    pub fn field(&self) -> String {
-        Vec::from_iter(self.path()).join(".")
+    pub(super) fn below(mut self, part: &str) -> Self {
+        self.path.push(part.to_owned());
+        self
     }
 }
 

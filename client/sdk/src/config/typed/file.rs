@@ -73,6 +73,10 @@ pub(super) fn open<T: DeserializeOwned + Send + Sync + 'static>(
     })
 }
 
+pub(super) fn has_no_form(path: &Path) -> ConfigError {
+    unusable(path, "a file has no form; edit the file itself")
+}
+
 struct FileFollower<T> {
     path: PathBuf,
     loader: ConfigLoader<T>,

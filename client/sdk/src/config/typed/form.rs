@@ -8,24 +8,26 @@
 //!    the same for the [`other_places`].
 //! 5. It writes the draft in one transaction, unless the keys have changed meanwhile: see [`store`].
 
+mod config_editor;
 mod difference;
 mod draft;
 mod editor;
 mod error;
+mod fixed;
 mod other_places;
 mod placeholder;
 mod reading;
 mod store;
 
-use std::fmt;
+use std::{fmt, sync::Arc};
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value as Json;
 
-pub use self::error::SaveError;
+pub use self::{config_editor::ConfigEditor, error::SaveError};
 pub(super) use self::{editor::Editor, store::Store};
 use super::{Config, Place};
-use crate::Revision;
+use crate::mirror::AwaitedRevision;
 
 /// The settings of a [`Config`] for an admin page. [`Config::form`] makes it, and [`Config::save`] takes it back.
 ///
@@ -38,6 +40,10 @@ pub struct Form {
     /// A secret is a placeholder such as `"<holdfast secret: db.password>"`. Leave it to keep the secret, or replace it
     /// with the new value.
     pub settings: Json,
+    /// The fields that [environment variables](crate::ConfigBuilder::env) set, such as `["smtp", "host"]`. Show them as
+    /// read-only, because a save that changes one is refused. The JSON has `fixed` only if there are any.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub fixed: Vec<Vec<String>>,
     base: Base,
 }
 
@@ -63,6 +69,19 @@ struct Base {
 /// The names that lead to a field.
 type FieldPath = [String];
 
+impl<T> Config<T> {
+    /// Returns a handle with the calls for forms, for handlers that also serve the
+    /// [set-up page](crate::ConfigBuilder::editor). Its saves wait until this configuration has the new settings.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`SaveError::NoStore`] if the configuration is fixed or comes from a file.
+    pub fn editor(&self) -> Result<ConfigEditor<T>, SaveError> {
+        let editor = self.editor.as_ref().ok_or(SaveError::NoStore)?;
+        Ok(ConfigEditor::new(Arc::clone(editor), Some(self.clone())))
+    }
+}
+
 impl<T: DeserializeOwned> Config<T> {
     /// Returns the newest stored settings as a form for an admin page. It also does so if they were rejected, so that the
     /// page can repair them.
@@ -86,6 +105,38 @@ impl<T: DeserializeOwned> Config<T> {
     /// ```
     pub async fn form(&self) -> Result<Form, SaveError> {
         self.editor()?.form().await
+    }
+
+    /// Returns the settings that a form would result in, and writes nothing. Use it for a button such as "send a test mail".
+    ///
+    /// Each placeholder yields its stored secret. A form can thus send that secret to another host, so allow this call only
+    /// to people who may save.
+    ///
+    /// # Errors
+    ///
+    /// Returns the error that [`Config::save`] would return, except those with which a server refuses the write itself, for
+    /// example because of a schema or a missing right.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use holdfast_client::{Config, Form, SaveError, Secret};
+    ///
+    /// #[derive(serde::Deserialize)]
+    /// struct Mail {
+    ///     host: String,
+    ///     password: Secret<String>,
+    /// }
+    ///
+    /// # fn send_test_mail(_: &str, _: &str) {}
+    /// async fn test(config: &Config<Mail>, form: &Form) -> Result<(), SaveError> {
+    ///     let mail = config.check(form).await?;
+    ///     send_test_mail(&mail.host, mail.password.expose());
+    ///     Ok(())
+    /// }
+    /// ```
+    pub async fn check(&self, form: &Form) -> Result<T, SaveError> {
+        self.editor()?.check(form).await
     }
 
     /// Writes what was changed in a form, as one revision. `note` appears in the history. Values of [`Secret`](crate::Secret)
@@ -132,13 +183,13 @@ impl<T: DeserializeOwned> Config<T> {
     /// # Ok(()) }
     /// ```
     pub async fn save(&self, form: &Form, note: impl Into<String>) -> Result<Saved, SaveError> {
-        let revision = self.editor()?.save(form, note.into()).await?;
-        Ok(self.after_write(revision).await)
+        self.editor()?.save(form, note).await
     }
 
     /// Saves the keys and secrets that the prefix had at an earlier revision, as a new revision.
     ///
-    /// `form` only tells which settings the person has seen. To undo the change at a revision, pass the revision before it.
+    /// `form` only tells which settings the person has seen. To undo the change at a revision, pass the revision before it,
+    /// as a [`Revision`](crate::Revision) or a `u64`.
     /// [`Client::history`](crate::Client::history) lists the revisions.
     ///
     /// # Errors
@@ -149,35 +200,19 @@ impl<T: DeserializeOwned> Config<T> {
     /// # Examples
     ///
     /// ```no_run
-    /// use holdfast_client::Revision;
-    ///
     /// # async fn example<T: serde::de::DeserializeOwned>(config: holdfast_client::Config<T>) -> Result<(), Box<dyn std::error::Error>> {
     /// let form = config.form().await?;
-    /// let before = Revision::new(41).ok_or("there is no revision 0")?;
-    /// let saved = config.undo(&form, before, "undoes revision 42").await?;
+    /// let saved = config.undo(&form, 41, "undoes revision 42").await?;
     /// println!("revision {} has the earlier settings", saved.revision);
     /// # Ok(()) }
     /// ```
     pub async fn undo(
         &self,
         form: &Form,
-        to: Revision,
+        to: impl AwaitedRevision,
         note: impl Into<String>,
     ) -> Result<Saved, SaveError> {
-        let revision = self.editor()?.undo(form, to, note.into()).await?;
-        Ok(self.after_write(revision).await)
-    }
-
-    fn editor(&self) -> Result<&Editor<T>, SaveError> {
-        self.editor.as_deref().ok_or(SaveError::NoStore)
-    }
-
-    /// The write has succeeded also if this configuration cannot follow.
-    async fn after_write(&self, revision: u64) -> Saved {
-        if let Some(Store::Cluster { client, .. }) = self.editor.as_deref().map(Editor::store) {
-            let _ = self.wait_for(revision, client.timeout()).await;
-        }
-        Saved { revision }
+        self.editor()?.undo(form, to, note).await
     }
 }
 

@@ -10,7 +10,7 @@ use std::{
 
 use holdfast_model::{
     layer::{marks_empty, split_setting},
-    setting::{Clash, Origin},
+    setting::{Clash, Origin, Variable},
 };
 use holdfast_proto::{Key, name::decode_or_keep};
 use holdfast_seal::field::resolving;
@@ -20,6 +20,7 @@ use serde_json::{Map, Value as Json};
 use super::{
     ConfigError, Loaded,
     deserialize::{self, Inquiry, Node, Usage},
+    environment,
     layers::{self, Chosen, InvalidKey, Place},
     nulls,
     open::Validator,
@@ -36,6 +37,7 @@ pub(super) struct ConfigLoader<T> {
     pub(super) prefix: String,
     pub(super) place: Place,
     pub(super) defaults: Option<Json>,
+    pub(super) environment: Vec<Variable>,
     pub(super) validator: Validator<T>,
     /// Whether a prefix without keys is valid. Ends with the first state that has keys.
     pub(super) accepts_empty: AtomicBool,
@@ -77,6 +79,17 @@ impl<T: DeserializeOwned> ConfigLoader<T> {
         secrets: &SecretSnapshot,
     ) -> Result<(), ConfigError> {
         self.build_at(place, view, secrets, None).map(drop)
+    }
+
+    /// The value that a service at this place would get from a state that has keys.
+    pub(super) fn value_at(
+        &self,
+        place: &Place,
+        view: &MirrorView,
+        secrets: &SecretSnapshot,
+    ) -> Result<T, ConfigError> {
+        let loaded = self.build_at(place, view, secrets, None)?;
+        Ok(Arc::into_inner(loaded.value).expect("a value that was just built is not shared"))
     }
 
     /// Finds out what the type does with each value of a state, also of one that it rejects.
@@ -154,8 +167,9 @@ impl<T: DeserializeOwned> ConfigLoader<T> {
         if let Some(clash) = clashes.first() {
             return Err(clash_error(clash, &chosen));
         }
-        let (value, used_secrets) = read(&mut settings, &chosen, secrets)?;
-        catch_panic(|| (self.validator)(&value))?.map_err(ConfigError::Invalid)?;
+        let (value, used_secrets) = read(&mut settings, &chosen, secrets)
+            .map_err(|error| environment::name_variable(error, &settings))?;
+        catch_panic(|| (self.validator)(&value))??;
         let sources = Sources::of(&settings, &chosen, active_override.map(Arc::as_ref));
         let (sources, unused) = (sources.fields, sources.unused);
         Ok(Loaded {
@@ -176,8 +190,12 @@ impl<T: DeserializeOwned> ConfigLoader<T> {
         chosen: &BTreeMap<String, Chosen>,
         overlay: Option<&Json>,
     ) -> (Node, Vec<Clash>) {
-        let (mut settings, clashes) =
-            Node::of_layers(self.defaults.as_ref(), place.ranked(chosen), overlay);
+        let (mut settings, clashes) = Node::with_environment(
+            self.defaults.as_ref(),
+            place.ranked(chosen),
+            &self.environment,
+            overlay,
+        );
         settings.note_overridden(place.overridden(&self.prefix, view, chosen));
         (settings, clashes)
     }

@@ -9,12 +9,13 @@ use std::{
     sync::{Arc, atomic::AtomicU64},
 };
 
+use holdfast_model::setting::Variable;
 use serde::de::DeserializeOwned;
 use serde_json::Value as Json;
 use tokio::task::JoinSet;
 
 use super::{
-    Config, ConfigError, Live, Shared,
+    Config, ConfigEditor, ConfigError, Live, Shared,
     fallback::Fallback,
     follower::Follower,
     form::{Editor, Store},
@@ -31,11 +32,16 @@ use crate::{
     cache::{CacheLocation, CacheQueue, CacheWriter, EarlierStates, Reader},
     config::{
         overrides::{Administrators, ClusterCa},
-        schema::publish::publish,
+        schema::{
+            optional::make_optional,
+            publish::{publish, publish_briefly},
+        },
     },
 };
 
 /// The options for opening a [`Config`]. Created by [`Client::config`], or without a cluster by [`MemoryStore::config`].
+///
+/// A clone has the same options, so a program can try to open again after its [set-up page](Self::editor).
 #[must_use = "nothing is read before `open`"]
 pub struct ConfigBuilder<T> {
     source: Source,
@@ -43,6 +49,7 @@ pub struct ConfigBuilder<T> {
     allows_empty_start: bool,
     place: Place,
     defaults: Result<Option<Json>, ConfigError>,
+    environment: Result<Vec<Variable>, ConfigError>,
     validator: Validator<T>,
     /// Tells this configuration from others of the same type.
     validator_type: Option<TypeId>,
@@ -67,7 +74,7 @@ pub(super) enum Source {
 }
 
 /// Returns why a value must not be used.
-pub(super) type Validator<T> = Box<dyn Fn(&T) -> Result<(), String> + Send + Sync>;
+pub(super) type Validator<T> = Arc<dyn Fn(&T) -> Result<(), ConfigError> + Send + Sync>;
 
 impl Client {
     /// Prepares to read the keys under a prefix as the caller's type, and to follow their changes.
@@ -102,7 +109,8 @@ impl<T> ConfigBuilder<T> {
             allows_empty_start: false,
             place: Place::default(),
             defaults: Ok(None),
-            validator: Box::new(|_| Ok(())),
+            environment: Ok(Vec::new()),
+            validator: Arc::new(|_| Ok(())),
             validator_type: None,
             mirror: MirrorOptions::default(),
             cache: None,
@@ -113,6 +121,26 @@ impl<T> ConfigBuilder<T> {
             override_authority: None,
             schema: None,
             of: PhantomData,
+        }
+    }
+}
+
+impl<T> Clone for ConfigBuilder<T> {
+    fn clone(&self) -> Self {
+        Self {
+            source: self.source.clone(),
+            prefix: self.prefix.clone(),
+            place: self.place.clone(),
+            defaults: self.defaults.clone(),
+            environment: self.environment.clone(),
+            validator: Arc::clone(&self.validator),
+            mirror: self.mirror.clone(),
+            cache: self.cache.clone(),
+            instance: self.instance.clone(),
+            override_file: self.override_file.clone(),
+            override_authority: self.override_authority.clone(),
+            schema: self.schema.clone(),
+            ..*self
         }
     }
 }
@@ -134,13 +162,16 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
     /// * [`ConfigError::Invalid`] or [`ConfigError::Panicked`] if the [validator](Self::validate) fails.
     /// * [`ConfigError::Secret`] if a field needs a secret that was not [revealed](Self::reveal).
     ///
+    /// An [`editor`](Self::editor) can repair these.
+    ///
     /// If the settings cannot be read:
     ///
     /// * [`ConfigError::Denied`] if the access policy denies it. The cache is not used then.
     /// * [`ConfigError::Read`] if no server delivers them and there is no cache, and [`ConfigError::Offline`] if there is a
     ///   cache that cannot be used.
     ///
-    /// If an option cannot work: [`ConfigError::Cache`], [`ConfigError::Defaults`] or [`ConfigError::OverrideAuthority`].
+    /// If an option cannot work: [`ConfigError::Cache`], [`ConfigError::Defaults`], [`ConfigError::Environment`] or
+    /// [`ConfigError::OverrideAuthority`].
     /// If a settings file cannot be read: [`ConfigError::File`].
     ///
     /// # Examples
@@ -182,65 +213,122 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
                 runtime.block_on(self.open_in_cluster(client))
             }
             Source::Cluster(_) => Err(ConfigError::NotBlocking),
-            Source::Memory(store) => store.open(self.reveal_reason(), self.into_loader()?),
+            Source::Memory(store) => store.open(self.reveal_reason(), self.loader()?),
             #[cfg(feature = "formats")]
-            Source::File(path) => super::file::open(path, self.into_loader()?),
+            Source::File(path) => super::file::open(path, self.loader()?),
         }
+    }
+
+    /// Returns a handle that shows and saves the settings although they cannot be opened. Use it for the set-up page of a
+    /// new installation, and for the repair of a value that a new version checks more strictly. The call reads nothing.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`ConfigError::Defaults`] or [`ConfigError::Environment`] if that option cannot work, and
+    /// [`ConfigError::File`] if the settings come from a file.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use holdfast_client::testing::MemoryStore;
+    ///
+    /// #[derive(serde::Deserialize)]
+    /// struct Gate {
+    ///     base_url: String,
+    /// }
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// let builder = MemoryStore::new().config::<Gate>("gate/");
+    /// assert!(builder.clone().open().await.is_err());
+    ///
+    /// let editor = builder.editor()?;
+    /// let mut form = editor.form().await?;
+    /// form.settings["base_url"] = "https://gate.example".into();
+    /// editor.save(&form, "set up by Ann").await?;
+    ///
+    /// assert_eq!(builder.open().await?.load().base_url, "https://gate.example");
+    /// # Ok(()) }
+    /// ```
+    pub fn editor(&self) -> Result<ConfigEditor<T>, ConfigError> {
+        let store = match &self.source {
+            Source::Cluster(client) => Store::Cluster {
+                client: client.clone(),
+                mirror: None,
+            },
+            Source::Memory(store) => Store::Memory(store.clone()),
+            #[cfg(feature = "formats")]
+            Source::File(path) => return Err(super::file::has_no_form(path)),
+        };
+        // A cache may remember earlier keys, and then `open` refuses an empty prefix whatever the options allow.
+        let loader = ConfigLoader {
+            accepts_empty: false.into(),
+            ..self.loader()?
+        };
+        let editor = Editor::new(Arc::new(loader), store, self.reveal_reason());
+        Ok(ConfigEditor::new(editor, None))
     }
 
     fn reveal_reason(&self) -> Option<String> {
         (self.mirror.reveal.as_ref()).map(|reveal| reveal.reason.clone())
     }
 
-    fn into_loader(self) -> Result<ConfigLoader<T>, ConfigError> {
+    fn loader(&self) -> Result<ConfigLoader<T>, ConfigError> {
+        let instance = match &self.source {
+            Source::Cluster(client) if self.reports => {
+                let default = || client.default_instance(self.place.selector.node.as_deref());
+                Some(self.instance.clone().unwrap_or_else(default))
+            }
+            _ => None,
+        };
         Ok(ConfigLoader {
-            prefix: self.prefix,
-            place: self.place,
-            defaults: self.defaults?,
-            validator: self.validator,
+            prefix: self.prefix.clone(),
+            place: Place {
+                instance,
+                ..self.place.clone()
+            },
+            defaults: self.defaults.clone()?,
+            environment: self.environment.clone()?,
+            validator: Arc::clone(&self.validator),
             accepts_empty: self.allows_empty_start.into(),
         })
+    }
+
+    /// The schema as it is published. It contains no value of the environment.
+    fn complete_schema(&self) -> Option<ConfigSchema> {
+        let mut schema = self.schema.clone()?;
+        schema.defaults = self.defaults.clone().ok().flatten().unwrap_or_default();
+        schema.reported = self.reports;
+        for variable in self.environment.iter().flatten() {
+            make_optional(&mut schema.schema, &variable.field);
+        }
+        Some(schema)
     }
 
     fn reader(&self) -> Reader {
         let selector = &self.place.selector;
         let types = (TypeId::of::<T>(), self.validator_type);
         let options = (self.allows_empty_start, self.mirror.reveal.is_some());
-        Reader::of((types, &selector.roles, &selector.node, options))
+        let variables = self.environment.iter().flatten();
+        let variables: Vec<_> = variables.map(|variable| &variable.name).collect();
+        Reader::of((types, &selector.roles, &selector.node, options, variables))
     }
 
     async fn open_in_cluster(self, client: Client) -> Result<Config<T>, ConfigError> {
         let (writer, reason) = (client.clone(), self.reveal_reason());
-        let reader = self.reader();
+        let (reader, loader) = (self.reader(), self.loader()?);
+        let instance = loader.place.instance.clone();
+        let schema = self.complete_schema();
+        let schema_key = schema.as_ref().and_then(|schema| schema.key().ok());
+        let schema_key = schema_key.map(|key| key.to_string());
         let Self {
-            allows_empty_start,
-            prefix,
-            place,
-            defaults,
-            validator,
             mirror: options,
             cache: location,
             start,
-            reports,
-            instance,
             override_file,
             override_authority,
-            schema,
             ..
         } = self;
-        let instance = reports.then(|| {
-            instance.unwrap_or_else(|| client.default_instance(place.selector.node.as_deref()))
-        });
-        let loader = ConfigLoader {
-            prefix,
-            place: Place {
-                instance: instance.clone(),
-                ..place
-            },
-            defaults: defaults?,
-            accepts_empty: allows_empty_start.into(),
-            validator,
-        };
         // Only a secret that a field reads can reject the configuration.
         let mut client = client
             .needing(&loader.prefix, options.reveal.is_some())
@@ -288,16 +376,23 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
             Some(earlier) => replica_start::start(&mut source, earlier, start).await,
             None => source.start(start).await,
         };
-        if let (Err(error), Some(reporter)) = (&started, &reporter) {
-            let seen_revision = source.seen_revision();
-            status_reporter::report_rejected(
-                reporter,
-                share.as_ref(),
-                &loader,
-                seen_revision,
-                error,
-            )
-            .await;
+        // Servers then check a repair against this version, and the fleet shows why it does not run.
+        if let Err(error) = &started
+            && error.is_about_content()
+        {
+            if let Some(schema) = &schema {
+                publish_briefly(client.clone(), schema.clone()).await;
+            }
+            if let Some(reporter) = &reporter {
+                let seen_revision = source.seen_revision();
+                let report = status_reporter::rejection(
+                    &loader,
+                    seen_revision,
+                    error,
+                    schema_key.as_deref(),
+                );
+                status_reporter::report_rejected(reporter, share.as_ref(), report).await;
+            }
         }
         let InitialConfig {
             mirror,
@@ -309,12 +404,6 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
         let revision = first.revision;
         mirror.hold_secrets(first.secrets.clone());
         let shared = Arc::new(Shared::new(first));
-        let schema = schema.map(|mut schema| {
-            schema.defaults = loader.defaults.clone().unwrap_or_default();
-            schema.reported = reporter.is_some();
-            schema
-        });
-        let schema_key = schema.as_ref().and_then(|schema| schema.key().ok());
         if let Some(schema) = schema {
             tasks.spawn(publish(client.clone(), schema));
         }
@@ -352,7 +441,7 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
                 share,
                 subject: Subject::config(&loader.prefix),
                 place: loader.place.clone(),
-                schema: schema_key.map(|key| key.to_string()),
+                schema: schema_key,
                 cache: queue.status.subscribe(),
                 mirror: mirror.clone(),
                 shared: Arc::clone(&shared),
@@ -367,7 +456,7 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
         let loader = Arc::new(loader);
         let store = Store::Cluster {
             client: writer,
-            mirror: mirror.clone(),
+            mirror: Some(mirror.clone()),
         };
         let editor = Some(Editor::new(Arc::clone(&loader), store, reason.clone()));
         let follower = Follower {

@@ -54,6 +54,7 @@ impl<'a> Sources<'a> {
                 }
                 _ if has_fields => continue,
                 (Origin::Default, _) => of_default(),
+                (Origin::Environment(name), _) => of_variable(name),
                 (Origin::Override, Some(active_override)) => of_override(active_override),
                 _ => continue,
             };
@@ -84,6 +85,15 @@ fn of_default() -> Explanation {
         author: String::new(),
         note: String::new(),
         at: None,
+    }
+}
+
+fn of_variable(name: &str) -> Explanation {
+    Explanation {
+        layer: Layer::Override,
+        author: "environment".to_owned(),
+        note: name.to_owned(),
+        ..of_default()
     }
 }
 

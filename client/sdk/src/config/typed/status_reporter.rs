@@ -115,10 +115,7 @@ impl<T: Send + Sync> StatusReporter<T> {
 impl<T> StatusReporter<T> {
     /// The schema, the service's own health and its plain secrets, which servers of every version store as items.
     fn items(&self) -> Vec<ReportItem> {
-        let schema = self.schema.as_ref().map(|key| ReportItem {
-            name: key.clone(),
-            ..ReportItem::default()
-        });
+        let schema = self.schema.as_deref().map(schema_item);
         let health = self.shared.health.borrow().items();
         let rollouts = ReportItem {
             name: Rollout::ITEM.to_owned(),
@@ -131,25 +128,38 @@ impl<T> StatusReporter<T> {
     }
 }
 
-/// Reports that a service did not start because of its configuration. Waits briefly for the
-/// delivery, since the process may exit.
-pub(super) async fn report_rejected<T>(
-    reporter: &Reporter,
-    share: Option<&ReportShare>,
+/// The report of a service that did not start because of its configuration. `schema` is the key of its schema.
+pub(super) fn rejection<T>(
     loader: &ConfigLoader<T>,
     offered: u64,
     error: &ConfigError,
-) {
-    if !error.is_about_content() {
-        return;
-    }
+    schema: Option<&str>,
+) -> Report {
     let subject = Subject::config(&loader.prefix);
-    let report = with_place(Report::rejected(subject, 0, offered, error), &loader.place);
+    Report {
+        items: Vec::from_iter(schema.map(schema_item)),
+        ..with_place(Report::rejected(subject, 0, offered, error), &loader.place)
+    }
+}
+
+/// Waits briefly for the delivery, since the process may exit.
+pub(super) async fn report_rejected(
+    reporter: &Reporter,
+    share: Option<&ReportShare>,
+    report: Report,
+) {
     reporter.tell(match share {
         Some(share) => share.unless_outranked(report),
         None => report,
     });
     reporter.sent(FINAL_REPORT_TIMEOUT).await;
+}
+
+fn schema_item(key: &str) -> ReportItem {
+    ReportItem {
+        name: key.to_owned(),
+        ..ReportItem::default()
+    }
 }
 
 fn with_place(report: Report, place: &Place) -> Report {

@@ -1,7 +1,6 @@
 //! Names the field that has ended an attempt of a [walk](super::walk).
 
 use holdfast_model::setting::{Content, Origin, Scalar};
-use holdfast_proto::ValueKind;
 
 use super::{
     FieldError, Node,
@@ -61,15 +60,15 @@ pub(super) fn refused_name(trials: &mut Trials<'_>, last: &Path, run: &Run) -> O
 
 fn kind_of(node: &Node) -> &'static str {
     match node.content {
-        Content::Scalar(Scalar::Null) => "null",
-        Content::Scalar(Scalar::Boolean(_)) => ValueKind::Boolean.as_str(),
-        Content::Scalar(Scalar::Signed(_) | Scalar::Unsigned(_)) => ValueKind::Integer.as_str(),
-        Content::Scalar(Scalar::Float(_)) => ValueKind::Float.as_str(),
-        Content::Scalar(Scalar::Text(_)) => ValueKind::Text.as_str(),
-        Content::Bytes(_) => ValueKind::Bytes.as_str(),
+        Content::Scalar(Scalar::Null) => "no value",
+        Content::Scalar(Scalar::Boolean(_)) => "true or false",
+        Content::Scalar(Scalar::Signed(_) | Scalar::Unsigned(_)) => "a whole number",
+        Content::Scalar(Scalar::Float(_)) => "a number with a point",
+        Content::Scalar(Scalar::Text(_)) => "text",
+        Content::Bytes(_) => "bytes",
         Content::Secret(_) => "a secret",
-        Content::InvalidJson(..) => ValueKind::Json.as_str(),
-        Content::List(_) => ValueKind::List.as_str(),
-        Content::Group(_) => "fields",
+        Content::InvalidJson(..) => "invalid JSON",
+        Content::List(_) => "a list",
+        Content::Group(_) => "named fields",
     }
 }

@@ -114,10 +114,20 @@ impl de::Error for FieldError {
     fn invalid_value(found: Unexpected<'_>, expected: &dyn Expected) -> Self {
         match found {
             // Bytes for a text, or several variants for an enum.
-            Unexpected::Bytes(_) | Unexpected::Map => Complaint::about(found).note(),
-            _ => Complaint::WrongValue.note(),
+            Unexpected::Bytes(_) | Unexpected::Map => {
+                Complaint::about(found).note();
+                Self::expecting(expected)
+            }
+            _ => {
+                Complaint::WrongValue.note();
+                Self::expecting(expected).with_found("another value")
+            }
         }
-        Self::expecting(expected)
+    }
+
+    fn invalid_length(found: usize, expected: &dyn Expected) -> Self {
+        let error = Self::expecting(expected).with_found(&format!("a length of {found}"));
+        Self::custom(error)
     }
 
     fn unknown_variant(found: &str, expected: &'static [&'static str]) -> Self {

@@ -1,6 +1,6 @@
 //! Makes the forms of a configuration, and decides what a save or an undo writes.
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering};
 
 use holdfast_model::{layer::NO_SETTINGS, secret};
 use serde::de::DeserializeOwned;
@@ -10,7 +10,7 @@ use super::{
     Base, Form, SaveError,
     difference::{self, Change, SecretFields},
     draft::{Draft, Name},
-    other_places,
+    fixed, other_places,
     reading::Reading,
     store::{Store, digest},
 };
@@ -62,19 +62,34 @@ impl<T: DeserializeOwned> Editor<T> {
         };
         let mut stored = self.store.read(&self.loader.prefix, None).await?;
         self.reveal(&mut stored, &place).await?;
-        let settings = self.read(&stored, &place).shown();
+        let reading = self.read(&stored, &place);
+        let settings = reading.shown();
+        let fixed = fixed::fields(&reading, &settings);
         let base = Base {
             settings: settings.clone(),
             digest: digest(&self.loader.prefix, &stored),
             roles: place.selector.roles,
             node: place.selector.node,
         };
-        Ok(Form { settings, base })
+        Ok(Form {
+            settings,
+            fixed,
+            base,
+        })
     }
 
     pub(super) async fn save(&self, form: &Form, note: String) -> Result<u64, SaveError> {
         let Prepared { stored, draft } = self.prepare(form).await?;
         self.write(&stored, draft, note).await
+    }
+
+    /// The settings that a save would result in.
+    pub(super) async fn preview(&self, form: &Form) -> Result<T, SaveError> {
+        let Prepared { stored, draft } = self.prepare(form).await?;
+        Store::check_size(&stored, &draft)?;
+        let secrets = draft.revealed(self.reason.is_some());
+        let value = (self.loader).value_at(&form.base.place(), &draft.view(), &secrets);
+        value.map_err(SaveError::Rejected)
     }
 
     /// Everything of a save but the write.
@@ -113,6 +128,7 @@ impl<T: DeserializeOwned> Editor<T> {
         // With plain values, the type shows which of them are secrets.
         let no_secrets = SecretFields::new();
         let plain_changes = changes(&no_secrets)?;
+        fixed::check(&before, &plain_changes)?;
         let plain = apply(&plain_changes, &no_secrets)?;
         let trial = self.read(&plain, &place);
         if !trial.fits {
@@ -236,9 +252,13 @@ impl<T: DeserializeOwned> Editor<T> {
 
     async fn write(&self, stored: &Keys, mut draft: Keys, note: String) -> Result<u64, SaveError> {
         let prefix = &self.loader.prefix;
-        // A configuration rejects a prefix that has lost all keys.
-        let has_lost_all = draft.stored().next().is_none() && stored.stored().next().is_some();
-        if has_lost_all && let Ok(mark) = Key::try_from(format!("{prefix}{NO_SETTINGS}")) {
+        // A configuration rejects a prefix without keys, unless it allows an empty start and has had none.
+        let is_empty = |keys: &Keys| keys.stored().next().is_none();
+        let may_be_empty = is_empty(stored) && self.loader.accepts_empty.load(Ordering::Relaxed);
+        if is_empty(&draft)
+            && !may_be_empty
+            && let Ok(mark) = Key::try_from(format!("{prefix}{NO_SETTINGS}"))
+        {
             draft.write(mark, Write::Plain(Value::Json("{}".to_owned())));
         }
         self.store.write(prefix, stored, &draft, note).await

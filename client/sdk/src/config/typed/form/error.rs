@@ -41,8 +41,17 @@ pub enum SaveError {
 }
 
 impl SaveError {
+    /// Returns the field that the person must correct and its message, if the error is about a field.
+    pub fn field_error(&self) -> Option<&FieldError> {
+        match self {
+            Self::Field(error) => Some(error),
+            Self::Rejected(error) => error.field_error(),
+            _ => None,
+        }
+    }
+
     pub(super) fn at(field: &FieldPath, message: impl Into<String>) -> Self {
-        Self::Field(FieldError::new(message).at(field.iter().rev().cloned().collect()))
+        Self::Field(FieldError::for_field(field, message))
     }
 }
 

@@ -38,6 +38,10 @@ impl Reading {
         }
     }
 
+    pub(super) fn settings(&self) -> &Node {
+        &self.settings
+    }
+
     /// The settings of a form.
     pub(super) fn shown(&self) -> Json {
         let mut fields = match self.show(&self.settings, &[], false) {

@@ -20,7 +20,11 @@ use crate::{
 };
 
 pub(in crate::config::typed) enum Store {
-    Cluster { client: Client, mirror: Mirror },
+    Cluster {
+        client: Client,
+        /// That of the configuration, if one is open. Its secrets need no further reveal.
+        mirror: Option<Mirror>,
+    },
     Memory(MemoryStore),
 }
 
@@ -65,13 +69,13 @@ impl Store {
         let Self::Cluster { mirror, .. } = self else {
             return Ok(());
         };
-        let mirrored = mirror.snapshot().secrets;
+        let mirrored = mirror.as_ref().map(|mirror| mirror.snapshot().secrets);
         let mut missing = Vec::from_iter(keys.entries.values().cloned());
         missing.retain(|it| {
             it.is_secret() && !keys.secrets.contains_key(&it.key) && is_needed(&it.key)
         });
         for entry in missing {
-            let revealed = match mirrored.get(&entry) {
+            let revealed = match mirrored.as_ref().and_then(|it| it.get(&entry)) {
                 Some(secret) => Ok(secret.clone()),
                 None => self.reveal(&entry, reason).await,
             };

@@ -1,12 +1,16 @@
 //! The options of a [`ConfigBuilder`].
 
-use std::{any::Any, fmt, path::PathBuf, time::Duration};
+use std::{any::Any, fmt, path::PathBuf, sync::Arc, time::Duration};
 
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value as Json;
 
 use super::ConfigBuilder;
-use crate::{MirrorReveal, Secret, StartPolicy, cache::CacheLocation, config::typed::ConfigError};
+use crate::{
+    MirrorReveal, Secret, StartPolicy,
+    cache::CacheLocation,
+    config::typed::{ConfigError, FieldError, environment},
+};
 
 impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
     /// Adds a role of this service or node, so that keys with `@role:NAME` apply to it.
@@ -43,7 +47,7 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
     }
 
     /// Sets the defaults for fields without a key: any value that serializes to fields, such as a
-    /// `T`, or the data that figment read from files and the environment
+    /// `T`, or the data that figment read from files
     /// (`figment.extract::<serde_json::Value>()?`).
     ///
     /// If the value does not serialize to fields, [`open`](Self::open) fails with [`ConfigError::Defaults`].
@@ -76,6 +80,45 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
         self
     }
 
+    /// Adds the environment variables that begin with `prefix` as a layer above the store. Only an
+    /// [emergency override](Self::override_file) ranks higher.
+    ///
+    /// With the prefix `GATE_` or `GATE`, the variable `GATE_SMTP__HOST` is the field `smtp.host`: names are lower-cased, and
+    /// `__` nests them. Values are text, which fields for numbers and flags parse. They can fill [`Secret`] fields, and they
+    /// are never stored. A form lists their fields as [`fixed`](crate::Form::fixed), and a save that changes one is refused.
+    ///
+    /// This call reads the variables, and a second call replaces them. [`open`](Self::open) fails with
+    /// [`ConfigError::Environment`] if one is not UTF-8, if its name is no field, or if two set the same field.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// #[derive(serde::Deserialize)]
+    /// struct Gate {
+    ///     session_minutes: u32, // GATE_SESSION_MINUTES, or else the key gate/session_minutes
+    /// }
+    ///
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let config = client.config::<Gate>("gate/").env("GATE_").open().await?;
+    /// # Ok(()) }
+    /// ```
+    pub fn env(mut self, prefix: impl Into<String>) -> Self {
+        self.environment = environment::select(&prefix.into(), std::env::vars_os());
+        self
+    }
+
+    /// Does what [`env`](Self::env) does with these names and values instead of the environment, for example in a test.
+    pub fn env_from(
+        mut self,
+        prefix: impl Into<String>,
+        variables: impl IntoIterator<Item = (String, String)>,
+    ) -> Self {
+        let variables = variables.into_iter();
+        let variables = variables.map(|(name, text)| (name.into(), text.into()));
+        self.environment = environment::select(&prefix.into(), variables);
+        self
+    }
+
     /// Starts with the defaults if the prefix has no keys yet, as on the first day of an embedded replica. A server or
     /// the cache must still say so. Once the service has had keys, it keeps them if all are deleted, and with a
     /// [cache folder](Self::cache) also after a restart.
@@ -89,6 +132,8 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
     /// If the function returns an error or panics, the state is rejected: a running service keeps its settings, and
     /// [`open`](Self::open) fails unless a cache has valid ones. The error appears in [`Config::status`](crate::Config::status), so it must not
     /// contain secrets. A second call replaces the function.
+    ///
+    /// To name the field that a person must correct, return [`FieldError::for_field`].
     ///
     /// # Examples
     ///
@@ -107,12 +152,19 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
     ///     .await?;
     /// # Ok(()) }
     /// ```
-    pub fn validate<E: fmt::Display>(
+    pub fn validate<E: fmt::Display + 'static>(
         mut self,
         check: impl Fn(&T) -> Result<(), E> + Send + Sync + 'static,
     ) -> Self {
         self.validator_type = Some(Any::type_id(&check));
-        self.validator = Box::new(move |value| check(value).map_err(|error| error.to_string()));
+        self.validator = Arc::new(move |value| {
+            check(value).map_err(
+                |error| match <dyn Any>::downcast_ref::<FieldError>(&error) {
+                    Some(error) => ConfigError::Field(error.clone()),
+                    None => ConfigError::Invalid(error.to_string()),
+                },
+            )
+        });
         self
     }
 
