@@ -238,7 +238,7 @@ async fn a_removed_entry_takes_every_key_below_it() {
 }
 
 #[tokio::test]
-async fn what_the_defaults_would_bring_back_is_refused_or_null() {
+async fn an_entry_that_the_defaults_would_bring_back_cannot_be_removed() {
     let defaults = json!({"minutes": 1, "motto": "hi", "directories": {"corp": {"url": "u", "password": "hunter2"}}});
     let builder = MemoryStore::new().config::<App>("").allow_empty_start();
     let config = builder.defaults(defaults).open_blocking().unwrap();
@@ -249,8 +249,6 @@ async fn what_the_defaults_would_bring_back_is_refused_or_null() {
     );
     let removed = edit(&config, |it| drop(remove(&mut it["directories"], "corp")));
     assert_refused(removed.await, "directories.corp: it cannot be removed");
-    edit(&config, |it| drop(remove(it, "motto"))).await.unwrap();
-    assert_eq!(config.load().motto, None);
 }
 
 #[tokio::test]

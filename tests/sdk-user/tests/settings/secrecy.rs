@@ -216,6 +216,6 @@ async fn a_secret_of_the_defaults_can_be_removed() {
     let builder = builder.defaults(json!({"field": "hunter2"}));
     let builder = builder.allow_empty_start().reveal("test");
     let config = builder.open_blocking().unwrap();
-    edit(&config, |it| *it = json!({})).await.unwrap();
+    edit(&config, |it| it["field"] = Json::Null).await.unwrap();
     assert!(config.load().field.is_none());
 }

@@ -3,9 +3,9 @@
 //! A save takes these steps. Only the first and the last use the store.
 //! 1. It reads the keys, and compares their digest with that of the form.
 //! 2. It finds the [`difference`] between the settings that were given and those that came back.
-//! 3. It applies that to the keys in memory, as a [`draft`], and lets the type show which of the new values are secrets.
+//! 3. It applies that to the keys in memory, as a [`draft`]. The type shows which new values are secrets: see [`outcome`].
 //! 4. It reads the draft as the configuration would, and checks that each new value has arrived: see [`reading`]. It does
-//!    the same for the [`other_places`].
+//!    the same for other [`places`].
 //! 5. It writes the draft in one transaction, unless the keys have changed meanwhile: see [`store`].
 
 mod config_editor;
@@ -14,12 +14,16 @@ mod draft;
 mod editor;
 mod error;
 mod fixed;
-mod other_places;
+mod index;
+mod outcome;
 mod placeholder;
+mod places;
 mod reading;
+mod size;
 mod store;
+mod variants;
 
-use std::{fmt, sync::Arc};
+use std::{collections::BTreeSet, fmt, sync::Arc};
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value as Json;
@@ -68,6 +72,8 @@ struct Base {
 
 /// The names that lead to a field.
 type FieldPath = [String];
+
+type Fields = BTreeSet<Vec<String>>;
 
 impl<T> Config<T> {
     /// Returns a handle with the calls for forms, for handlers that also serve the
@@ -142,9 +148,12 @@ impl<T: DeserializeOwned> Config<T> {
     /// Writes what was changed in a form, as one revision. `note` appears in the history. Values of [`Secret`](crate::Secret)
     /// fields are stored as secrets.
     ///
-    /// A changed value goes to the key that it came from, and a new one to the layer of its group. A removed entry takes all
-    /// keys below it, also those for other roles and nodes. This configuration has the new settings when the call returns,
-    /// unless it has lost the cluster.
+    /// A changed value goes to the key that it came from, and a new one to the layer of its group. A field that is left out
+    /// loses its highest layer, and so returns to the layers below or to its default. `null` makes it `None` in that layer. A
+    /// removed entry or variant takes all keys below it, also those for other roles and nodes.
+    ///
+    /// A save also encrypts the [plain values of `Secret` fields](crate::ConfigStatus::plain_secrets), unless another version
+    /// still reads them as plain. This configuration has the new settings when the call returns, unless it has lost the cluster.
     ///
     /// # Errors
     ///

@@ -295,6 +295,20 @@ fn plain_secrets<T: DeserializeOwned>(
     chosen: &BTreeMap<String, Chosen>,
     secrets: &SecretSnapshot,
 ) -> BTreeSet<Key> {
+    if !deserialize::may_feed_secret(settings) {
+        return BTreeSet::new();
+    }
+    resolving(revealed(chosen, secrets), || {
+        deserialize::survey::<T>(settings, Inquiry::Secrets);
+    });
+    plain_keys_in_secrets(settings, chosen)
+}
+
+/// The same for settings that were surveyed.
+pub(super) fn plain_keys_in_secrets(
+    settings: &Node,
+    chosen: &BTreeMap<String, Chosen>,
+) -> BTreeSet<Key> {
     fn add<'a>(node: &'a Node, in_secret: bool, fields: &mut Vec<&'a str>) {
         let in_secret = in_secret || node.state.usage == Usage::Secret;
         if in_secret && let Origin::Key(field) = &node.origin {
@@ -304,12 +318,6 @@ fn plain_secrets<T: DeserializeOwned>(
             add(part, in_secret, fields);
         }
     }
-    if !deserialize::may_feed_secret(settings) {
-        return BTreeSet::new();
-    }
-    resolving(revealed(chosen, secrets), || {
-        deserialize::survey::<T>(settings, Inquiry::Secrets);
-    });
     let mut fields = Vec::new();
     add(settings, false, &mut fields);
     let entries = fields.into_iter().map(|field| &chosen[field].entry);

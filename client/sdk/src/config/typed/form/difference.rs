@@ -4,30 +4,38 @@ use std::collections::BTreeSet;
 
 use serde_json::Value as Json;
 
-use super::{FieldPath, SaveError, placeholder};
+use super::{FieldPath, Fields, SaveError, placeholder};
 
 /// What has happened to one field.
+#[derive(Clone)]
 pub(super) struct Change {
     pub(super) field: Vec<String>,
     /// Its new value or group; `None`: it was removed.
     pub(super) value: Option<Json>,
 }
 
-/// The fields whose values are secrets.
-pub(super) type SecretFields = BTreeSet<Vec<String>>;
+impl Change {
+    /// The group that contains the field.
+    pub(super) fn group(&self) -> &FieldPath {
+        &self.field[..self.field.len() - 1]
+    }
 
-/// A list and a secret change as a whole. A secret also counts as changed if the form has shown it, because its field was a
-/// plain one until now.
-pub(super) fn between(
-    given: &Json,
-    returned: &Json,
-    secrets: &SecretFields,
-) -> Result<Vec<Change>, SaveError> {
+    /// Whether the field was neither removed nor set to `null`.
+    pub(super) fn has_content(&self) -> bool {
+        self.value.as_ref().is_some_and(|value| !value.is_null())
+    }
+}
+
+/// The fields whose values are secrets.
+pub(super) type SecretFields = Fields;
+
+/// A list changes as a whole.
+pub(super) fn between(given: &Json, returned: &Json) -> Result<Vec<Change>, SaveError> {
     if !given.is_object() || !returned.is_object() {
         return Err(SaveError::at(&[], "the settings must have named fields"));
     }
     let mut changes = Vec::new();
-    add(&[], Some(given), Some(returned), secrets, &mut changes);
+    add(&[], Some(given), Some(returned), &mut changes);
     for Change { field, value } in &changes {
         if let Some(field) = value.as_ref().and_then(|it| placeholder::find(it, field)) {
             return Err(SaveError::at(&field, MOVED_PLACEHOLDER));
@@ -40,23 +48,13 @@ fn add(
     field: &FieldPath,
     given: Option<&Json>,
     returned: Option<&Json>,
-    secrets: &SecretFields,
     changes: &mut Vec<Change>,
 ) {
-    let is_plain_secret =
-        |value| secrets.contains(field) && placeholder::find(value, field).is_none();
     match (given, returned) {
-        (_, Some(value)) if is_plain_secret(value) => {}
         (Some(Json::Object(given)), Some(Json::Object(returned))) => {
             for name in BTreeSet::from_iter(given.keys().chain(returned.keys())) {
                 let below = [field, std::slice::from_ref(name)].concat();
-                add(
-                    &below,
-                    given.get(name),
-                    returned.get(name),
-                    secrets,
-                    changes,
-                );
+                add(&below, given.get(name), returned.get(name), changes);
             }
             return;
         }

@@ -1,17 +1,21 @@
 //! Applies the changes of a form to the keys, in memory.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem,
+};
 
 use holdfast_model::{
-    layer::{empty_mark, marks_empty, split_name},
+    layer::{empty_mark, marks_empty},
     secret,
 };
-use holdfast_proto::name::{decode_or_keep, encode_if_needed};
+use holdfast_proto::name::encode_if_needed;
 use serde_json::Value as Json;
 
 use super::{
-    FieldPath, SaveError,
+    FieldPath, Fields, SaveError,
     difference::{Change, SecretFields},
+    index::{Index, Name},
     reading::Reading,
 };
 use crate::{
@@ -23,149 +27,209 @@ use crate::{
     limits,
 };
 
-/// The keys as they will be after a save.
-pub(super) struct Draft<'a> {
-    prefix: &'a str,
-    place: &'a Place,
-    /// How the type has read the keys before.
-    before: &'a Reading,
-    /// By the names in their keys.
-    secrets: SecretFields,
-    keys: Keys,
-    /// The field and the layer of each valid key without a lease.
-    names: BTreeMap<Key, Name>,
-    /// Those before the save.
-    names_before: Vec<Name>,
+/// What a draft begins with.
+#[derive(Clone, Copy)]
+pub(super) struct Start<'a> {
+    pub(super) prefix: &'a str,
+    pub(super) place: &'a Place,
+    pub(super) stored: &'a Keys,
+    /// How the type has read those keys.
+    pub(super) before: &'a Reading,
 }
 
-/// What a key stands for.
-#[derive(Clone)]
-pub(super) struct Name {
-    pub(super) field: Vec<String>,
-    /// The mark of an empty field counts as a key of the cluster.
-    pub(super) layer: Layer,
+/// The keys as they will be after a save.
+pub(super) struct Draft<'a> {
+    start: Start<'a>,
+    /// The fields that are written as secrets, by the names in their keys.
+    secrets: SecretFields,
+    keys: Keys,
+    index: Index,
+    /// The groups that are stored as one JSON value. `{}` is none, because keys below it fill it.
+    documents: BTreeMap<Key, Json>,
+    /// Those of them that have yet to be written.
+    edited: BTreeMap<Key, Name>,
 }
 
 impl<'a> Draft<'a> {
-    pub(super) fn new(
-        prefix: &'a str,
-        place: &'a Place,
-        stored: &Keys,
-        before: &'a Reading,
-        secrets: &SecretFields,
-    ) -> Self {
-        let keys = stored.stored().map(|entry| &entry.key);
-        let names = keys.filter_map(|key| Some((key.clone(), Name::of(prefix, key)?)));
-        let names = BTreeMap::from_iter(names);
-        Self {
-            prefix,
-            place,
-            before,
-            secrets: secrets.iter().map(|it| before.stored_names(it)).collect(),
-            keys: stored.next(),
-            names_before: names.values().cloned().collect(),
-            names,
-        }
-    }
-
-    pub(super) fn apply(mut self, changes: &[Change]) -> Result<Keys, SaveError> {
-        for Change { field, value } in changes {
-            match value {
-                Some(value) => self.set(field, value)?,
-                None => self.remove(field)?,
-            }
-        }
-        for removed in changes.iter().filter(|change| change.value.is_none()) {
-            let field = self.before.stored_names(&removed.field);
-            self.keep_group(&field[..field.len() - 1])?;
-        }
-        Ok(self.keys)
-    }
-
-    /// Writes a value to the layer that it came from.
-    fn set(&mut self, shown: &FieldPath, value: &Json) -> Result<(), SaveError> {
-        let layer = self.before.layer(shown);
-        let mut layer = layer.unwrap_or_else(|| self.layer_of_group(&shown[..shown.len() - 1]));
-        if self.before.is_group(shown) {
-            self.remove(shown)?;
-            layer = Layer::Cluster;
-        }
-        let field = self.before.stored_names(shown);
-        let mut documents = self.documents_above(&field).into_iter();
-        match documents.find(|(_, name)| name.layer == layer) {
-            Some((key, name)) => self.edit(key, &name, |document| {
-                let groups = field[name.field.len()..].iter();
-                *groups.fold(document, part_of) = value.clone();
-            }),
-            None => {
-                // A key with another spelling, or the mark of a group that is no longer empty.
-                self.delete(|key, name| {
-                    let is_outdated = marks_empty(key.as_bytes()) && field.starts_with(&name.field);
-                    name.layer == layer && (name.field == field || is_outdated)
-                });
-                self.add(&field, value, &layer)
-            }
-        }
-    }
-
-    /// The layer for a new field of a group: the cluster's, unless only a role or a node has that group or its variant.
-    fn layer_of_group(&self, shown: &FieldPath) -> Layer {
-        if let Some(layer) = self.before.layer_of_variant(shown) {
-            return layer;
-        }
-        if shown.is_empty() || self.before.has_default(shown) {
-            return Layer::Cluster;
-        }
-        let group = self.before.stored_names(shown);
-        let layers = self.names_before.iter().filter_map(|name| {
-            let rank = self.place.selector.rank(&name.layer, false)?;
-            let is_related = name.field.starts_with(&group) || group.starts_with(&name.field);
-            is_related.then_some((rank, &name.layer))
+    pub(super) fn new(start: Start<'a>, secrets: &SecretFields) -> Self {
+        let secrets = secrets.iter().flat_map(|it| start.before.spellings(it));
+        let documents = start.stored.stored().filter_map(|entry| {
+            let is_group =
+                |it: &&Value| matches!(it, Value::Json(text) if text.trim_start().starts_with('{'));
+            let document = json_of(entry.value.as_ref().filter(is_group)?)?;
+            (!document.as_object()?.is_empty()).then(|| (entry.key.clone(), document))
         });
-        layers.min().map_or(Layer::Cluster, |(_, it)| it.clone())
+        Self {
+            start,
+            secrets: secrets.collect(),
+            keys: start.stored.next(),
+            index: Index::of(start.prefix, start.stored),
+            documents: documents.collect(),
+            edited: BTreeMap::new(),
+        }
     }
 
-    /// Removes a field from all layers.
-    fn remove(&mut self, shown: &FieldPath) -> Result<(), SaveError> {
-        if let Some(key) = self.before.stray(shown) {
-            self.names.remove(key);
-            self.keys.write(key.clone(), Write::Deletion);
+    /// A removed entry loses all layers, and so do the removed fields of `variants`. Any other field loses only its highest.
+    pub(super) fn apply(
+        mut self,
+        changes: &[Change],
+        variants: &Fields,
+    ) -> Result<Keys, SaveError> {
+        // Before the first change, so that their order does not matter.
+        let groups = BTreeSet::from_iter(changes.iter().map(Change::group));
+        let group_layers = groups.into_iter().map(|it| (it, self.layer_of_group(it)));
+        let group_layers = BTreeMap::from_iter(group_layers);
+        let mut reduced = BTreeMap::new();
+        for change @ Change { field, value } in changes {
+            let group_layer = &group_layers[change.group()];
+            if let Some(value) = value {
+                self.set(field, value, group_layer)?;
+            } else if let Some(key) = self.start.before.stray(field) {
+                self.delete_stray(key);
+            } else if self.start.before.is_entry(field) || variants.contains(field) {
+                self.remove(field, |_| true);
+                reduced.insert(change.group(), group_layer);
+            } else if let Some(highest) = self.highest_layer(field) {
+                self.remove(field, |layer| *layer == highest);
+                reduced.insert(change.group(), group_layer);
+            }
+        }
+        for (group, layer) in reduced {
+            self.keep_group(group, layer)?;
+        }
+        self.finish()
+    }
+
+    /// Writes plain keys again, so that their secrets are encrypted and keep their values.
+    pub(super) fn encrypt(mut self, keys: &BTreeSet<Key>) -> Result<Keys, SaveError> {
+        for name in keys.iter().filter_map(|it| Name::of(self.start.prefix, it)) {
+            let Some(value) = self
+                .keys
+                .entries
+                .get(&name.key)
+                .and_then(|it| it.value.clone())
+            else {
+                continue;
+            };
+            let mut groups = (1..name.field.len()).map(|depth| &name.field[..depth]);
+            if self.secrets.contains(&name.field) {
+                let secret = secret::from_value(&value);
+                self.keys.write(name.key, Write::Secret(secret));
+            } else if let Some(group) = groups.find(|it| self.secrets.contains(*it)) {
+                self.encrypt_group(group, &name.layer, keys)?;
+            } else if let Some(json) = json_of(&value) {
+                self.delete(&name);
+                self.add(&name.field, &json, &name.layer)?;
+            }
+        }
+        self.finish()
+    }
+
+    /// Whether several layers have a field, also those of other places.
+    pub(super) fn is_layered(&self, shown: &FieldPath) -> bool {
+        self.layers_of(shown).len() > 1
+    }
+
+    /// Joins the keys that together fill one secret, unless one of them must stay.
+    fn encrypt_group(
+        &mut self,
+        group: &FieldPath,
+        layer: &Layer,
+        keys: &BTreeSet<Key>,
+    ) -> Result<(), SaveError> {
+        let parts = Vec::from_iter(self.index.within(group).cloned());
+        let may_join = (parts.iter()).all(|it| it.layer == *layer && keys.contains(&it.key));
+        let Some(value) = self.start.before.value(group).filter(|_| may_join) else {
+            return Ok(());
+        };
+        parts.iter().for_each(|part| self.delete(part));
+        self.add(group, &value, layer)
+    }
+
+    /// Writes a value to the layer that it came from, under each name that the field has there.
+    fn set(
+        &mut self,
+        shown: &FieldPath,
+        value: &Json,
+        group_layer: &Layer,
+    ) -> Result<(), SaveError> {
+        let before = self.start.before;
+        let is_cleared = value.is_null() && !before.is_unused(shown);
+        let replaces_variant = !is_cleared && before.is_group(shown);
+        let layer = if is_cleared {
+            self.highest_layer(shown)
+        } else if replaces_variant {
+            Some(Layer::Cluster)
+        } else {
+            before.layer(shown)
+        };
+        let layer = layer.as_ref().unwrap_or(group_layer);
+        let mut fields = before.spellings(shown);
+        fields.retain(|field| self.keys_of(field).any(|it| it.layer == *layer));
+        if fields.is_empty() {
+            fields.insert(before.stored_names(shown));
+        }
+        if is_cleared || replaces_variant {
+            self.remove(shown, |it| replaces_variant || it == layer);
+        }
+        (fields.iter()).try_for_each(|field| self.write(field, value, layer))
+    }
+
+    fn write(&mut self, field: &FieldPath, value: &Json, layer: &Layer) -> Result<(), SaveError> {
+        let document = self.documents_above(field).find(|it| it.layer == *layer);
+        if let Some(name) = document.cloned() {
+            let groups = field[name.field.len()..].iter();
+            *groups.fold(self.edit(name), part_of) = value.clone();
             return Ok(());
         }
-        for field in [shown.to_vec(), self.before.stored_names(shown)] {
-            for (key, name) in self.documents_above(&field) {
-                let (last, groups) = (&field[field.len() - 1], &field[..field.len() - 1]);
-                self.edit(key, &name, |document| {
-                    let mut groups = groups[name.field.len()..].iter();
-                    let group = groups.try_fold(document, |json, name| json.get_mut(name));
-                    if let Some(Json::Object(group)) = group {
-                        group.remove(last);
-                    }
-                })?;
-            }
-            self.delete(|_, name| name.field.starts_with(&field));
+        // A key with another spelling, or the mark of a group that is no longer empty.
+        let marks = (self.index.above(field)).filter(|it| marks_empty(it.key.as_bytes()));
+        let outdated = self.index.at(field).chain(marks);
+        for name in Vec::from_iter(outdated.filter(|it| it.layer == *layer).cloned()) {
+            self.delete(&name);
         }
-        Ok(())
+        self.add(field, value, layer)
+    }
+
+    /// Removes a field from some layers, under all its names.
+    fn remove(&mut self, shown: &FieldPath, is_meant: impl Fn(&Layer) -> bool) {
+        for field in self.start.before.spellings(shown) {
+            let names = self.keys_of(&field).filter(|it| is_meant(&it.layer));
+            for name in Vec::from_iter(names.cloned()) {
+                let inner = field.get(name.field.len()..).and_then(<[_]>::split_last);
+                let Some((last, groups)) = inner else {
+                    self.delete(&name);
+                    continue;
+                };
+                let group = (groups.iter()).try_fold(self.edit(name), |json, it| json.get_mut(it));
+                if let Some(Json::Object(group)) = group {
+                    group.remove(last);
+                }
+            }
+        }
     }
 
     /// A group that has lost its last key would be missing, and not empty.
-    fn keep_group(&mut self, group: &FieldPath) -> Result<(), SaveError> {
-        let has_key = self.names.iter().any(|(key, name)| {
-            let applies = self.place.selector.rank(&name.layer, false).is_some();
-            let is_related = name.field.starts_with(group) || self.is_document_above(key, group);
-            // A secret that the type ignores does not count when it reads.
-            applies && is_related && !self.keys.entries[key].is_secret()
-        });
-        if has_key || group.is_empty() {
+    fn keep_group(&mut self, shown: &FieldPath, layer: &Layer) -> Result<(), SaveError> {
+        let before = self.start.before;
+        // A secret that the type ignores does not count when it reads.
+        let counts =
+            |it: &Name| self.rank(&it.layer).is_some() && !self.keys.entries[&it.key].is_secret();
+        let has_key = |group: &Vec<String>| self.keys_of(group).any(counts);
+        if shown.is_empty()
+            || before.has_default(shown)
+            || before.spellings(shown).iter().any(has_key)
+        {
             return Ok(());
         }
-        self.add(group, &Json::Object(Default::default()), &Layer::Cluster)
+        let empty = Json::Object(Default::default());
+        self.write(&before.stored_names(shown), &empty, layer)
     }
 
     /// Gives each secret, list and single value a key.
     fn add(&mut self, field: &FieldPath, value: &Json, layer: &Layer) -> Result<(), SaveError> {
         let parts: Vec<_> = field.iter().map(|name| encode_if_needed(name)).collect();
-        let name = format!("{}{}", self.prefix, parts.join("/"));
+        let name = format!("{}{}", self.start.prefix, parts.join("/"));
         let is_secret = self.secrets.contains(field);
         let key = match (layer, value) {
             (_, Json::Object(parts)) if !parts.is_empty() && !is_secret => {
@@ -185,77 +249,106 @@ impl<'a> Draft<'a> {
             return Ok(());
         }
         let value = limited_value(field, value)?;
-        let (field, layer) = (field.to_vec(), layer.clone());
-        self.names.insert(key.clone(), Name { field, layer });
         let write = if is_secret {
             Write::Secret(secret::from_value(&value))
         } else {
             Write::Plain(value)
         };
-        self.keys.write(key, write);
+        self.keys.write(key.clone(), write);
+        let (field, layer) = (field.to_vec(), layer.clone());
+        self.index.insert(Name { key, field, layer });
         Ok(())
     }
 
-    /// Changes a group that is stored as one JSON value. If it has secrets, its fields get keys of their own.
-    fn edit(
-        &mut self,
-        key: Key,
-        name: &Name,
-        change: impl FnOnce(&mut Json),
-    ) -> Result<(), SaveError> {
-        let stored = self.document(&key).unwrap_or_default();
-        let mut document = stored.clone();
-        change(&mut document);
-        if document == stored {
-            return Ok(());
-        }
-        if self.secrets.iter().any(|it| it.starts_with(&name.field)) {
-            self.delete(|other, _| *other == key);
-            return self.add(&name.field, &document, &name.layer);
-        }
-        let value = limited_value(&name.field, &document)?;
-        self.keys.write(key, Write::Plain(value));
-        Ok(())
+    fn edit(&mut self, name: Name) -> &mut Json {
+        let document = self.documents.entry(name.key.clone()).or_default();
+        self.edited.insert(name.key.clone(), name);
+        document
     }
 
-    fn delete(&mut self, is_meant: impl Fn(&Key, &Name) -> bool) {
-        for (key, _) in self.names.extract_if(.., |key, name| is_meant(key, name)) {
-            self.keys.write(key, Write::Deletion);
+    /// Writes the edited documents. If one has got a secret, its fields get keys of their own.
+    fn finish(mut self) -> Result<Keys, SaveError> {
+        for (key, name) in mem::take(&mut self.edited) {
+            let document = self.documents.remove(&key).unwrap_or_default();
+            let stored = self.keys.entries[&key].value.as_ref().and_then(json_of);
+            let next_secret = self.secrets.range(name.field.clone()..).next();
+            if next_secret.is_some_and(|it| it.starts_with(&name.field)) {
+                self.delete(&name);
+                self.add(&name.field, &document, &name.layer)?;
+            } else if stored.as_ref() != Some(&document) {
+                let value = limited_value(&name.field, &document)?;
+                self.keys.write(key, Write::Plain(value));
+            }
+        }
+        Ok(self.keys)
+    }
+
+    fn delete(&mut self, name: &Name) {
+        self.index.remove(name);
+        self.documents.remove(&name.key);
+        self.edited.remove(&name.key);
+        self.keys.write(name.key.clone(), Write::Deletion);
+    }
+
+    fn delete_stray(&mut self, key: &Key) {
+        match Name::of(self.start.prefix, key) {
+            Some(name) => self.delete(&name),
+            None => self.keys.write(key.clone(), Write::Deletion),
         }
     }
 
-    fn documents_above(&self, field: &FieldPath) -> Vec<(Key, Name)> {
-        let names = self.names.iter();
-        let above = names.filter(|(key, name)| {
-            name.field.len() < field.len() && self.is_document_above(key, field)
+    /// The layer for a new field of a group: the cluster's, unless only a role or a node has that group or its variant.
+    fn layer_of_group(&self, shown: &FieldPath) -> Layer {
+        let before = self.start.before;
+        if let Some(layer) = before.layer_of_variant(shown) {
+            return layer;
+        }
+        if shown.is_empty() || before.has_default(shown) {
+            return Layer::Cluster;
+        }
+        let group = before.stored_names(shown);
+        let related = self.index.above(&group).chain(self.index.within(&group));
+        let layers = related.filter_map(|it| Some((self.rank(&it.layer)?, &it.layer)));
+        layers.min().map_or(Layer::Cluster, |(_, it)| it.clone())
+    }
+
+    /// Of those that apply here and have the field.
+    fn highest_layer(&self, shown: &FieldPath) -> Option<Layer> {
+        let layers = self.layers_of(shown).into_iter();
+        let ranked = layers.filter_map(|layer| Some((self.rank(&layer)?, layer)));
+        ranked.max().map(|(_, layer)| layer)
+    }
+
+    fn layers_of(&self, shown: &FieldPath) -> BTreeSet<Layer> {
+        let fields = self.start.before.spellings(shown);
+        let names = fields.iter().flat_map(|field| self.keys_of(field));
+        names.map(|name| name.layer.clone()).collect()
+    }
+
+    fn rank(&self, layer: &Layer) -> Option<usize> {
+        self.start.place.selector.rank(layer, false)
+    }
+
+    /// The keys that have a value for a field, or for a part of it.
+    fn keys_of(&self, field: &FieldPath) -> impl Iterator<Item = &Name> {
+        let documents = self.documents_above(field).filter(move |name| {
+            let mut inner = field[name.field.len()..].iter();
+            let document = &self.documents[&name.key];
+            inner.try_fold(document, |json, it| json.get(it)).is_some()
         });
-        above
-            .map(|(key, name)| (key.clone(), name.clone()))
-            .collect()
+        documents.chain(self.index.within(field))
     }
 
-    fn is_document_above(&self, key: &Key, field: &FieldPath) -> bool {
-        field.starts_with(&self.names[key].field) && self.document(key).is_some()
-    }
-
-    /// The value of a key if it is a group with fields. `{}` is none, because keys below it fill it.
-    fn document(&self, key: &Key) -> Option<Json> {
-        let Some(Value::Json(text)) = &self.keys.entries.get(key)?.value else {
-            return None;
-        };
-        let json: Json = serde_json::from_str(text).ok()?;
-        (!json.as_object()?.is_empty()).then_some(json)
+    fn documents_above(&self, field: &FieldPath) -> impl Iterator<Item = &Name> {
+        (self.index.above(field)).filter(|name| self.documents.contains_key(&name.key))
     }
 }
 
-impl Name {
-    pub(super) fn of(prefix: &str, key: &Key) -> Option<Self> {
-        let (field, layer) = split_name(key.as_str()?.strip_prefix(prefix)?).ok()?;
-        let is_mark = marks_empty(key.as_bytes());
-        Some(Self {
-            field: field.split('/').map(decode_or_keep).collect(),
-            layer: if is_mark { Layer::Cluster } else { layer },
-        })
+fn json_of(value: &Value) -> Option<Json> {
+    match value {
+        Value::Json(text) => serde_json::from_str(text).ok(),
+        Value::List(items) => Some(items.as_slice().into()),
+        _ => None,
     }
 }
 

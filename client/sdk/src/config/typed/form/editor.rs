@@ -4,18 +4,20 @@ use std::sync::{Arc, atomic::Ordering};
 
 use holdfast_model::{layer::NO_SETTINGS, secret};
 use serde::de::DeserializeOwned;
-use serde_json::Value as Json;
 
 use super::{
     Base, Form, SaveError,
-    difference::{self, Change, SecretFields},
-    draft::{Draft, Name},
-    fixed, other_places,
+    difference::{self, SecretFields},
+    draft::{Draft, Start},
+    fixed,
+    index::Name,
+    outcome, places,
     reading::Reading,
+    size,
     store::{Store, digest},
 };
 use crate::{
-    ConfigError, Entry, Key, Place, Revision, Value,
+    Entry, Key, Place, Revision, Value, WriteError,
     config::typed::{
         keys::{Keys, Write},
         loader::ConfigLoader,
@@ -33,6 +35,8 @@ pub(in crate::config::typed) struct Editor<T> {
 pub(super) struct Prepared {
     pub(super) stored: Keys,
     pub(super) draft: Keys,
+    /// How the type reads the draft, at the place of the form.
+    reading: Reading,
 }
 
 impl<T> Editor<T> {
@@ -79,13 +83,19 @@ impl<T: DeserializeOwned> Editor<T> {
     }
 
     pub(super) async fn save(&self, form: &Form, note: String) -> Result<u64, SaveError> {
-        let Prepared { stored, draft } = self.prepare(form).await?;
-        self.write(&stored, draft, note).await
+        let prepared = self.prepare(form).await?;
+        if let Some(encrypted) = self.encrypted(&prepared, &form.base.place()).await {
+            match self.write(&prepared.stored, encrypted, note.clone()).await {
+                Err(error) if is_refusal(&error) => {}
+                result => return result,
+            }
+        }
+        self.write(&prepared.stored, prepared.draft, note).await
     }
 
     /// The settings that a save would result in.
     pub(super) async fn preview(&self, form: &Form) -> Result<T, SaveError> {
-        let Prepared { stored, draft } = self.prepare(form).await?;
+        let Prepared { stored, draft, .. } = self.prepare(form).await?;
         Store::check_size(&stored, &draft)?;
         let secrets = draft.revealed(self.reason.is_some());
         let value = (self.loader).value_at(&form.base.place(), &draft.view(), &secrets);
@@ -94,11 +104,28 @@ impl<T: DeserializeOwned> Editor<T> {
 
     /// Everything of a save but the write.
     pub(super) async fn prepare(&self, form: &Form) -> Result<Prepared, SaveError> {
-        let mut stored = self.read_unchanged(form).await?;
-        self.reveal(&mut stored, &form.base.place()).await?;
-        let draft = self.draft(form, &stored)?;
-        other_places::check(&self.loader, &stored, &draft, self.reason.is_some())?;
-        Ok(Prepared { stored, draft })
+        size::check_form(form)?;
+        let changes = difference::between(&form.base.settings, &form.settings)?;
+        size::check_changes(&changes)?;
+        let (mut stored, place) = (self.read_unchanged(form).await?, form.base.place());
+        self.reveal(&mut stored, &place).await?;
+
+        let before = self.read(&stored, &place);
+        fixed::check(&before, &changes)?;
+        let start = Start {
+            prefix: &self.loader.prefix,
+            place: &place,
+            stored: &stored,
+            before: &before,
+        };
+        let read = |keys: &Keys| self.read(keys, &place);
+        let check = |keys: &Keys| self.check(&stored, keys, &place);
+        let (draft, reading) = outcome::of(start, &form.settings, changes, &read, &check)?;
+        Ok(Prepared {
+            stored,
+            draft,
+            reading,
+        })
     }
 
     pub(super) async fn undo(
@@ -111,60 +138,30 @@ impl<T: DeserializeOwned> Editor<T> {
         let mut draft = self.earlier_keys(&stored, to, &note).await?;
         self.reveal(&mut draft, &place).await?;
         self.encrypt_earlier_values(&stored, &mut draft, &place);
-        self.check(&draft, &place).map_err(SaveError::Rejected)?;
-        other_places::check(&self.loader, &stored, &draft, self.reason.is_some())?;
+        self.check(&stored, &draft, &place)?;
         self.write(&stored, draft, note).await
     }
 
-    /// The keys that result from a form.
-    fn draft(&self, form: &Form, stored: &Keys) -> Result<Keys, SaveError> {
-        let place = form.base.place();
-        let before = self.read(stored, &place);
-        let changes = |secrets| difference::between(&form.base.settings, &form.settings, secrets);
-        let apply = |changes: &[Change], secrets| {
-            Draft::new(&self.loader.prefix, &place, stored, &before, secrets).apply(changes)
+    /// The draft with its unchanged plain secrets encrypted. `None`: it has none, or all must stay.
+    async fn encrypted(&self, prepared: &Prepared, place: &Place) -> Option<Keys> {
+        let (loader, draft) = (&self.loader, &prepared.draft);
+        let mut keys = prepared.reading.plain_secrets();
+        keys.retain(|key| !draft.is_leased(key));
+        let instance = loader.place.instance.as_deref();
+        let keys = self.store.may_encrypt(&loader.prefix, instance, keys).await;
+        if keys.is_empty() {
+            return None;
+        }
+        let start = Start {
+            prefix: &loader.prefix,
+            place,
+            stored: draft,
+            before: &prepared.reading,
         };
-
-        // With plain values, the type shows which of them are secrets.
-        let no_secrets = SecretFields::new();
-        let plain_changes = changes(&no_secrets)?;
-        fixed::check(&before, &plain_changes)?;
-        let plain = apply(&plain_changes, &no_secrets)?;
-        let trial = self.read(&plain, &place);
-        if !trial.fits {
-            self.check(&plain, &place).map_err(SaveError::Rejected)?;
-        }
-        let removed = plain_changes.iter().filter(|it| it.value.is_none());
-        let removed = removed.map(|change| change.field.clone());
-        let defaults: Vec<_> = removed.filter(|field| trial.has_value(field)).collect();
-        let mut secrets = trial.secret_fields();
-        secrets.retain(|field| !defaults.contains(field));
-
-        let mut changes = changes(&secrets)?;
-        changes.extend(defaults.iter().map(|field| Change {
-            field: field.clone(),
-            value: Some(Json::Null),
-        }));
-        // The fields of another variant neither stay behind nor come back.
-        let mut switched = before.switched_fields(&trial);
-        switched.retain(|field| changes.iter().all(|it| !field.starts_with(&it.field)));
-        changes.extend((switched.into_iter()).map(|field| Change { field, value: None }));
-
-        let draft = apply(&changes, &secrets)?;
-        let after = self.read(&draft, &place);
-        if let Some(field) = defaults
-            .iter()
-            .find(|it| !after.fits || after.has_value(it))
-        {
-            return Err(SaveError::at(field, COMES_BACK));
-        }
-        if after.fits {
-            for Change { field, value } in &changes {
-                (value.iter()).try_for_each(|value| after.check_arrived(field, value))?;
-            }
-        }
-        self.check(&draft, &place).map_err(SaveError::Rejected)?;
-        Ok(draft)
+        let secrets = prepared.reading.secret_fields();
+        let encrypted = Draft::new(start, &secrets).encrypt(&keys).ok()?;
+        self.check(&prepared.stored, &encrypted, place).ok()?;
+        Some(encrypted)
     }
 
     /// The keys of an earlier revision, as the next one.
@@ -243,11 +240,8 @@ impl<T: DeserializeOwned> Editor<T> {
         )
     }
 
-    /// Fails if this configuration would reject the keys, here or at the place of the form.
-    fn check(&self, keys: &Keys, place: &Place) -> Result<(), ConfigError> {
-        let (view, secrets) = (keys.view(), keys.revealed(self.reason.is_some()));
-        self.loader.check(place, &view, &secrets)?;
-        self.loader.check(&self.loader.place, &view, &secrets)
+    fn check(&self, stored: &Keys, draft: &Keys, place: &Place) -> Result<(), SaveError> {
+        places::check(&self.loader, place, stored, draft, self.reason.is_some())
     }
 
     async fn write(&self, stored: &Keys, mut draft: Keys, note: String) -> Result<u64, SaveError> {
@@ -265,5 +259,14 @@ impl<T: DeserializeOwned> Editor<T> {
     }
 }
 
-const COMES_BACK: &str =
-    "it cannot be removed, because the defaults would bring it back; change its value instead";
+/// Whether the encrypted values may have caused an error, after which nothing was written. A schema may have one of them as
+/// plain, or this client may have no right to write secrets.
+fn is_refusal(error: &SaveError) -> bool {
+    matches!(
+        error,
+        SaveError::TooManyKeys { .. }
+            | SaveError::Write(
+                WriteError::Refused { .. } | WriteError::Denied { .. } | WriteError::Invalid { .. }
+            )
+    )
+}

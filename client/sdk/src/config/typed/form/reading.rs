@@ -1,6 +1,6 @@
 //! How a type has read a state of the prefix: what a form shows of it, and whether a new value has arrived.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_model::{
     layer::marks_empty,
@@ -9,16 +9,17 @@ use holdfast_model::{
 use holdfast_proto::name::decode_or_keep;
 use serde_json::{Map, Value as Json};
 
-use super::{FieldPath, SaveError, difference::SecretFields, placeholder};
+use super::{FieldPath, Fields, SaveError, difference::SecretFields, placeholder};
 use crate::{
     Chosen, Key, Layer,
     config::typed::{
         deserialize::{Node, Usage},
-        loader::Surveyed,
+        loader::{Surveyed, plain_keys_in_secrets},
     },
 };
 
 pub(super) struct Reading {
+    /// The fields of its groups are sorted by their names.
     settings: Node,
     chosen: BTreeMap<String, Chosen>,
     /// Keys that cannot be fields, by their names in the form.
@@ -28,7 +29,8 @@ pub(super) struct Reading {
 }
 
 impl Reading {
-    pub(super) fn new(surveyed: Surveyed) -> Self {
+    pub(super) fn new(mut surveyed: Surveyed) -> Self {
+        sort_fields(&mut surveyed.settings);
         let strays = surveyed.strays.into_iter();
         Self {
             settings: surveyed.settings,
@@ -146,6 +148,29 @@ impl Reading {
         self.usage(field) == Usage::Plain
     }
 
+    /// Whether the chosen variants read a field.
+    pub(super) fn uses(&self, field: &FieldPath) -> bool {
+        let is_present = self
+            .node(field)
+            .is_some_and(|it| it.origin != Origin::Absent);
+        is_present && matches!(self.usage(field), Usage::Plain | Usage::Secret)
+    }
+
+    /// Whether a lower layer has a field for another variant.
+    pub(super) fn is_unused(&self, field: &FieldPath) -> bool {
+        self.node(field).is_some_and(|node| node.state.is_unused)
+    }
+
+    /// The value of a field as the type has read it, also if a form hides it.
+    pub(super) fn value(&self, field: &FieldPath) -> Option<Json> {
+        self.node(field).map(to_json)
+    }
+
+    /// The keys that fill fields for secrets although they are not encrypted.
+    pub(super) fn plain_secrets(&self) -> BTreeSet<Key> {
+        plain_keys_in_secrets(&self.settings, &self.chosen)
+    }
+
     /// Whether a form would show a value for a field.
     pub(super) fn has_value(&self, field: &FieldPath) -> bool {
         let node = self.node(field).filter(|it| it.origin != Origin::Absent);
@@ -165,6 +190,22 @@ impl Reading {
         let names = field.iter().enumerate();
         let names = names.map(|(depth, name)| stored_name(depth).unwrap_or_else(|| name.clone()));
         names.collect()
+    }
+
+    /// All names under which a field may be stored, because it or a group above it has aliases.
+    pub(super) fn spellings(&self, field: &FieldPath) -> Fields {
+        let mut spellings = Fields::from([Vec::new()]);
+        for (depth, stored) in self.stored_names(field).iter().enumerate() {
+            let others = self.node(&field[..=depth]).into_iter();
+            let others = others.flat_map(|node| &node.state.other_names);
+            let mut longer = Fields::new();
+            for name in others.chain([stored, &field[depth]]) {
+                let name = std::slice::from_ref(name);
+                longer.extend(spellings.iter().map(|group| [group, name].concat()));
+            }
+            spellings = longer;
+        }
+        spellings
     }
 
     /// Fails unless the type reads each part of a value that was written, and the secrets among them are stored as secrets.
@@ -280,9 +321,19 @@ fn to_json(node: &Node) -> Json {
     }
 }
 
+fn sort_fields(node: &mut Node) {
+    if let Content::Group(fields) = &mut node.content {
+        fields.sort_by(|one, other| one.name.cmp(&other.name));
+        fields.iter_mut().for_each(sort_fields);
+    }
+}
+
 fn part<'a>(group: &'a Node, name: &str) -> Option<&'a Node> {
-    let mut parts = group.content.parts().iter();
-    parts.find(|part| group.content.is_group() && part.name == name)
+    let Content::Group(fields) = &group.content else {
+        return None;
+    };
+    let position = fields.partition_point(|field| field.name.as_str() < name);
+    fields.get(position).filter(|field| field.name == name)
 }
 
 fn below(field: &FieldPath, part: &Node) -> Vec<String> {
