@@ -19,6 +19,7 @@ use holdfast_client::{
     Secret, formats,
     secret::{self, SecretType},
 };
+use holdfast_model::secret::list;
 use zeroize::{Zeroize as _, Zeroizing};
 
 pub(crate) use self::{
@@ -146,7 +147,7 @@ struct ValueReader<'a> {
 
 enum ReadValue<'a> {
     Plaintext(&'a holdfast_client::Value),
-    Secret(&'a Secret),
+    Secret(Secret),
     /// The placeholder of a secret.
     Redacted(String),
 }
@@ -173,7 +174,8 @@ impl<'a> ValueReader<'a> {
         if self.mode == SecretMode::Redact {
             return Ok(ReadValue::Redacted(placeholder(key)));
         }
-        Ok(ReadValue::Secret(self.values.secret(key)?))
+        let secret = self.values.secret(key)?.clone();
+        Ok(ReadValue::Secret(list::bare(secret)))
     }
 
     /// Reads all keys with a prefix, which is removed from their names.

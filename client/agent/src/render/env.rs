@@ -132,7 +132,7 @@ fn variable(key: String, name: String, value: ReadValue<'_>) -> Result<Variable,
         // A password that looks like a number keeps its spelling.
         ReadValue::Secret(secret)
             if matches!(secret.secret_type(), SecretType::List | SecretType::Bytes)
-                && let Some(mut value) = typed_value(secret) =>
+                && let Some(mut value) = typed_value(&secret) =>
         {
             let text = Zeroizing::new(formats::plain_text(&value));
             wipe(&mut value);

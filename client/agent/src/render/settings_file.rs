@@ -22,7 +22,7 @@ pub(super) fn write<'a>(
         let value = match value {
             ReadValue::Plaintext(value) => value.clone(),
             ReadValue::Redacted(placeholder) => Value::Text(placeholder),
-            ReadValue::Secret(secret) if let Some(value) = typed_value(secret) => value,
+            ReadValue::Secret(secret) if let Some(value) = typed_value(&secret) => value,
             // As earlier releases imported a binary value of the registry.
             ReadValue::Secret(secret)
                 if secret.text().is_err() || (is_registry && secret.expose().contains(&0)) =>

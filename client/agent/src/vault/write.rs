@@ -5,6 +5,7 @@
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use holdfast_client::{Key, Operation as Step, Secret, Transaction, Value, secret::SecretType};
 use holdfast_formats::key_part;
+use holdfast_model::secret::list;
 use holdfast_proto::{Backoff, v1};
 use serde_json::{Map, Value as Json};
 
@@ -234,6 +235,14 @@ impl Plan {
                 self.steps
                     .push(Step::put(&key, convert(json, &value).ok_or_else(refused)?));
             }
+            // The list was read without the record of its secrets, which its program needs.
+            (Some(entry), None) if json.is_array() && is_packed_list(call, entry).await? => {
+                if call.value(part, entry, false).await? != json {
+                    return Err(Failure::invalid(format!(
+                        "{key} is a list of settings with secrets; change it in the program that has written it"
+                    )));
+                }
+            }
             (_, None) => {
                 let secret = match binary(call, present, json.as_str().unwrap_or_default()).await? {
                     Some(bytes) => Secret::from(bytes).with_type(SecretType::Bytes),
@@ -244,6 +253,15 @@ impl Plan {
         }
         Ok(())
     }
+}
+
+/// `false` for a caller who cannot have read it.
+async fn is_packed_list(call: &Call<'_>, entry: &v1::Entry) -> Result<bool, Failure> {
+    if !call.token.grants.reveals(&call.range) {
+        return Ok(false);
+    }
+    let secret = call.api.gateway.reveal(entry, false, &call.token.caller);
+    Ok(list::is_packed(&secret.await?))
 }
 
 /// A secret that is no text was read in base64, so it is written that way, too.

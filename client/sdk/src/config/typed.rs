@@ -13,6 +13,7 @@ mod form;
 mod health;
 mod keys;
 mod layers;
+mod lists;
 mod loader;
 pub(crate) mod memory;
 mod nulls;

@@ -10,8 +10,10 @@ mod cluster;
 mod forms;
 mod laws;
 mod layers;
+mod lists;
 mod log;
 mod passwords;
+mod placeholders;
 mod put_config;
 mod secrecy;
 

@@ -61,23 +61,6 @@ async fn a_secret_of_any_type_is_stored_as_one() {
 }
 
 #[tokio::test]
-async fn a_secret_within_a_list_is_refused_and_never_shown() {
-    let logins = json!([{"user": "ann", "password": "hunter2"}]);
-    let error = save::<Vec<Login>>(logins.clone()).await.unwrap_err();
-    assert!(
-        error.starts_with("field.0.password: a secret within a list"),
-        "{error}"
-    );
-
-    let config = open::<One<Vec<Login>>>(&store_with(json!({"field": logins})));
-    assert_eq!(plain_secrets(&config), ["field"]);
-    let shown = json!([{"user": "ann", "password": "<holdfast secret: field.0.password>"}]);
-    assert_eq!(config.form().await.unwrap().settings["field"], shown);
-    let renamed = edit(&config, |it| it["field"][0]["user"] = json!("bob"));
-    assert_refused(renamed.await, "field.0.password: a placeholder");
-}
-
-#[tokio::test]
 async fn a_value_that_may_or_may_not_be_a_secret_is_refused() {
     #[derive(Deserialize)]
     #[serde(untagged)]

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use holdfast_client::{Value as Stored, formats};
+use holdfast_model::secret::list;
 use minijinja::{Environment, Error, Value, value::Serde};
 
 use super::{
@@ -70,7 +71,9 @@ impl Scope {
         let secret = self.values.secret(key).map_err(render_error)?;
         self.secrets_read.lock().insert(key.to_owned());
         Ok(match self.mode {
-            SecretMode::Reveal => SecretValue::plaintext(secret.expose().clone()),
+            SecretMode::Reveal => {
+                SecretValue::plaintext(list::bare(secret.clone()).expose().clone())
+            }
             SecretMode::Redact => SecretValue::placeholder(placeholder(key)),
         })
     }

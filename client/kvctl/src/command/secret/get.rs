@@ -6,6 +6,7 @@ use base64::{Engine as _, prelude::BASE64_STANDARD};
 use holdfast_client::{
     Key, ReadError, Reason, RevealOptions, Revealed, Revision, SecretsClient, secret::SecretType,
 };
+use holdfast_model::secret::list;
 use serde::Serialize;
 use zeroize::Zeroizing;
 
@@ -67,7 +68,8 @@ impl Get {
 
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
         let client = session.connect().await?;
-        let revealed = self.reveal(&client.secrets()).await?;
+        let mut revealed = self.reveal(&client.secrets()).await?;
+        revealed.secret = list::bare(revealed.secret);
         session.warn_if_stale(revealed.origin, revealed.age);
         let plaintext = revealed.secret.expose();
         if let Some(path) = file_to_write(&self.file) {

@@ -3,6 +3,7 @@
 use axum::{body::Bytes, response::IntoResponse as _};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use holdfast_client::{Capability, Entry, HistoryOptions, RevealOptions};
+use holdfast_model::secret::list;
 use maud::{Markup, html};
 use zeroize::Zeroizing;
 
@@ -159,7 +160,7 @@ pub(super) async fn reveal(console: &Console, request: &Request) -> Outcome {
         .secrets()
         .reveal_with(request.key()?, options)
         .await?;
-    Ok(plaintext(revealed.secret.expose()))
+    Ok(plaintext(list::bare(revealed.secret).expose()))
 }
 
 /// The answer to that form.

@@ -2,7 +2,8 @@
 //!
 //! A save takes these steps. Only the first and the last use the store.
 //! 1. It reads the keys, and compares their digest with that of the form.
-//! 2. It finds the [`difference`] between the settings that were given and those that came back.
+//! 2. It finds the [`difference`] between the settings that were given and those that came back. Placeholders among
+//!    the changes stand for the values that are [`kept`].
 //! 3. It applies that to the keys in memory, as a [`draft`]. The type shows which new values are secrets: see [`outcome`].
 //! 4. It reads the draft as the configuration would, and checks that each new value has arrived: see [`reading`]. It does
 //!    the same for other [`places`].
@@ -15,6 +16,9 @@ mod editor;
 mod error;
 mod fixed;
 mod index;
+mod kept;
+mod moves;
+mod numbers;
 mod outcome;
 mod placeholder;
 mod places;
@@ -42,7 +46,7 @@ pub struct Form {
     /// The fields that the type reads, from the stored keys and the defaults.
     ///
     /// A secret is a placeholder such as `"<holdfast secret: db.password>"`. Leave it to keep the secret, or replace it
-    /// with the new value.
+    /// with the new value. It can move with its entry, when a list is sorted or an entry of a map is renamed.
     pub settings: Json,
     /// The fields that [environment variables](crate::ConfigBuilder::env) set, such as `["smtp", "host"]`. Show them as
     /// read-only, because a save that changes one is refused. The JSON has `fixed` only if there are any.

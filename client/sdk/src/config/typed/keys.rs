@@ -25,6 +25,16 @@ pub(super) enum Write {
     Deletion,
 }
 
+impl Write {
+    pub(super) fn size(&self) -> usize {
+        match self {
+            Self::Plain(value) => value.size(),
+            Self::Secret(secret) => secret.expose().len(),
+            Self::Deletion => 0,
+        }
+    }
+}
+
 impl Keys {
     pub(super) fn of(revision: u64, entries: impl IntoIterator<Item = Arc<Entry>>) -> Self {
         let entries = entries.into_iter().map(|it| (it.key.clone(), it));

@@ -10,6 +10,7 @@ use std::{
 
 use holdfast_model::{
     layer::{marks_empty, split_setting},
+    secret::list,
     setting::{Clash, Origin, Variable},
 };
 use holdfast_proto::{Key, name::decode_or_keep};
@@ -22,7 +23,7 @@ use super::{
     deserialize::{self, Inquiry, Node, Usage},
     environment,
     layers::{self, Chosen, InvalidKey, Place},
-    nulls,
+    lists, nulls,
     open::Validator,
     sources::Sources,
     unused,
@@ -100,7 +101,7 @@ impl<T: DeserializeOwned> ConfigLoader<T> {
         secrets: &SecretSnapshot,
     ) -> Surveyed {
         let (chosen, invalid) = self.choose(place, view, secrets, None);
-        let (mut settings, clashes) = self.combine(place, view, &chosen, None);
+        let (mut settings, clashes) = self.combine(place, view, &chosen, secrets, None);
         let (fits, _) = resolving(revealed(&chosen, secrets), || {
             let fits = deserialize::read::<T>(&mut settings).is_ok();
             deserialize::survey::<T>(&mut settings, Inquiry::All);
@@ -163,11 +164,12 @@ impl<T: DeserializeOwned> ConfigLoader<T> {
         if let Some(invalid) = invalid.into_iter().next() {
             return Err(key_error(&self.prefix, invalid));
         }
-        let (mut settings, clashes) = self.combine(place, view, &chosen, overlay.as_ref());
+        let combine = || self.combine(place, view, &chosen, secrets, overlay.as_ref());
+        let (mut settings, clashes) = combine();
         if let Some(clash) = clashes.first() {
             return Err(clash_error(clash, &chosen));
         }
-        let (value, used_secrets) = read(&mut settings, &chosen, secrets)
+        let (value, used_secrets) = read(&mut settings, || combine().0, &chosen, secrets)
             .map_err(|error| environment::name_variable(error, &settings))?;
         catch_panic(|| (self.validator)(&value))??;
         let sources = Sources::of(&settings, &chosen, active_override.map(Arc::as_ref));
@@ -188,6 +190,7 @@ impl<T: DeserializeOwned> ConfigLoader<T> {
         place: &Place,
         view: &MirrorView,
         chosen: &BTreeMap<String, Chosen>,
+        secrets: &SecretSnapshot,
         overlay: Option<&Json>,
     ) -> (Node, Vec<Clash>) {
         let (mut settings, clashes) = Node::with_environment(
@@ -196,6 +199,7 @@ impl<T: DeserializeOwned> ConfigLoader<T> {
             &self.environment,
             overlay,
         );
+        lists::expand(&mut settings, chosen, secrets);
         settings.note_overridden(place.overridden(&self.prefix, view, chosen));
         (settings, clashes)
     }
@@ -218,7 +222,9 @@ impl<T: DeserializeOwned> ConfigLoader<T> {
         chosen.retain(|_, chosen| counts(&chosen.entry));
         invalid.retain(|invalid| view.get(invalid.key.as_bytes()).is_some_and(counts));
         resolving(revealed(&chosen, secrets), || {
-            nulls::drop_refused::<T>(&mut chosen, |it| self.combine(place, view, it, overlay).0);
+            nulls::drop_refused::<T>(&mut chosen, |it| {
+                self.combine(place, view, it, secrets, overlay).0
+            });
         });
         (chosen, invalid)
     }
@@ -266,13 +272,25 @@ fn name_of<'a>(key: &'a Key, prefix: &str) -> &'a str {
     text.strip_prefix(prefix).unwrap_or(text)
 }
 
-/// Returns the value, and the keys of the secrets that it contains.
+/// Returns the value, and the keys of the secrets that it contains. `unread` makes the same settings again.
 fn read<T: DeserializeOwned>(
     settings: &mut Node,
+    unread: impl FnOnce() -> Node,
     chosen: &BTreeMap<String, Chosen>,
     secrets: &SecretSnapshot,
 ) -> Result<(T, BTreeSet<Key>), ConfigError> {
-    let (value, requested) = resolving(revealed(chosen, secrets), || deserialize::read(settings));
+    let (value, mut requested) =
+        resolving(revealed(chosen, secrets), || deserialize::read(settings));
+    let is_packed = |it: &Chosen| secrets.get(&it.entry).is_some_and(list::is_packed);
+    let packed = chosen.iter().filter(|(_, it)| is_packed(it));
+    requested.extend(packed.map(|(field, _)| field.clone()));
+    let is_sealed = |it: &Chosen| it.entry.is_secret() && secrets.get(&it.entry).is_none();
+    if let Err(error) = &value
+        && chosen.values().any(is_sealed)
+    {
+        let needed = || lists::needed_for::<T>(error, unread());
+        requested.extend(resolving(revealed(chosen, secrets), needed).0);
+    }
     let mut used = BTreeSet::new();
     // Also after a success: an untagged enum takes a missing secret for another variant.
     for Chosen { entry, .. } in requested.iter().filter_map(|field| chosen.get(field)) {
@@ -325,13 +343,17 @@ pub(super) fn plain_keys_in_secrets(
     plain.map(|entry| entry.key.clone()).collect()
 }
 
-/// By their fields.
-fn revealed(
+/// By their fields, and with the parts of lists.
+pub(super) fn revealed(
     chosen: &BTreeMap<String, Chosen>,
     secrets: &SecretSnapshot,
 ) -> BTreeMap<String, Secret> {
-    let of_field = |(field, chosen): (&String, &Chosen)| {
-        Some((field.clone(), secrets.get(&chosen.entry)?.clone()))
-    };
-    chosen.iter().filter_map(of_field).collect()
+    let mut revealed = BTreeMap::new();
+    for (field, chosen) in chosen {
+        if let Some(secret) = secrets.get(&chosen.entry) {
+            revealed.extend(lists::parts(field, secret));
+            revealed.insert(field.clone(), secret.clone());
+        }
+    }
+    revealed
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value as Json;
 
-use super::{FieldPath, Fields, SaveError, placeholder};
+use super::{FieldPath, Fields, SaveError};
 
 /// What has happened to one field.
 #[derive(Clone)]
@@ -36,11 +36,6 @@ pub(super) fn between(given: &Json, returned: &Json) -> Result<Vec<Change>, Save
     }
     let mut changes = Vec::new();
     add(&[], Some(given), Some(returned), &mut changes);
-    for Change { field, value } in &changes {
-        if let Some(field) = value.as_ref().and_then(|it| placeholder::find(it, field)) {
-            return Err(SaveError::at(&field, MOVED_PLACEHOLDER));
-        }
-    }
     Ok(changes)
 }
 
@@ -84,5 +79,3 @@ fn is_same(one: &Json, other: &Json) -> bool {
         _ => one == other,
     }
 }
-
-const MOVED_PLACEHOLDER: &str = "a placeholder keeps a secret only where it was shown, and only if it is unchanged; enter the value itself";

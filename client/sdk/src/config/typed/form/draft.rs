@@ -16,6 +16,7 @@ use super::{
     FieldPath, Fields, SaveError,
     difference::{Change, SecretFields},
     index::{Index, Name},
+    kept::Kept,
     reading::Reading,
 };
 use crate::{
@@ -35,6 +36,7 @@ pub(super) struct Start<'a> {
     pub(super) stored: &'a Keys,
     /// How the type has read those keys.
     pub(super) before: &'a Reading,
+    pub(super) kept: &'a Kept,
 }
 
 /// The keys as they will be after a save.
@@ -231,6 +233,7 @@ impl<'a> Draft<'a> {
         let parts: Vec<_> = field.iter().map(|name| encode_if_needed(name)).collect();
         let name = format!("{}{}", self.start.prefix, parts.join("/"));
         let is_secret = self.secrets.contains(field);
+        let layer = self.start.kept.moves().layer(field).unwrap_or(layer);
         let key = match (layer, value) {
             (_, Json::Object(parts)) if !parts.is_empty() && !is_secret => {
                 let mut parts = parts.iter();
@@ -248,15 +251,11 @@ impl<'a> Draft<'a> {
             // The check of the result finds that the lease's value still applies.
             return Ok(());
         }
-        let value = limited_value(field, value)?;
-        let write = if is_secret {
-            Write::Secret(secret::from_value(&value))
-        } else {
-            Write::Plain(value)
-        };
-        self.keys.write(key.clone(), write);
         let (field, layer) = (field.to_vec(), layer.clone());
-        self.index.insert(Name { key, field, layer });
+        let name = Name { key, field, layer };
+        let write = self.start.kept.write(&name, value, &self.secrets)?;
+        self.keys.write(name.key.clone(), write);
+        self.index.insert(name);
         Ok(())
     }
 
@@ -272,11 +271,13 @@ impl<'a> Draft<'a> {
             let document = self.documents.remove(&key).unwrap_or_default();
             let stored = self.keys.entries[&key].value.as_ref().and_then(json_of);
             let next_secret = self.secrets.range(name.field.clone()..).next();
-            if next_secret.is_some_and(|it| it.starts_with(&name.field)) {
+            let has_secret = next_secret.is_some_and(|it| it.starts_with(&name.field));
+            if has_secret || self.start.kept.is_in(&document) {
                 self.delete(&name);
                 self.add(&name.field, &document, &name.layer)?;
             } else if stored.as_ref() != Some(&document) {
-                let value = limited_value(&name.field, &document)?;
+                let value = leaf_value(&document);
+                check_size(&name.field, value.size())?;
                 self.keys.write(key, Write::Plain(value));
             }
         }
@@ -344,7 +345,7 @@ impl<'a> Draft<'a> {
     }
 }
 
-fn json_of(value: &Value) -> Option<Json> {
+pub(super) fn json_of(value: &Value) -> Option<Json> {
     match value {
         Value::Json(text) => serde_json::from_str(text).ok(),
         Value::List(items) => Some(items.as_slice().into()),
@@ -352,13 +353,13 @@ fn json_of(value: &Value) -> Option<Json> {
     }
 }
 
-fn limited_value(field: &FieldPath, json: &Json) -> Result<Value, SaveError> {
-    let (value, max) = (leaf_value(json), limits::VALUE_BYTES);
-    if value.size() > max {
+pub(super) fn check_size(field: &FieldPath, bytes: usize) -> Result<(), SaveError> {
+    let max = limits::VALUE_BYTES;
+    if bytes > max {
         let message = format!("the value is larger than {max} bytes; shorten it");
         return Err(SaveError::at(field, message));
     }
-    Ok(value)
+    Ok(())
 }
 
 /// The field of a group, which replaces a single value if necessary.

@@ -8,10 +8,11 @@ use serde::de::DeserializeOwned;
 use super::{
     Base, Form, SaveError,
     difference::{self, SecretFields},
-    draft::{Draft, Start},
+    draft::{Draft, Start, json_of},
     fixed,
     index::Name,
-    outcome, places,
+    kept::Kept,
+    numbers, outcome, places,
     reading::Reading,
     size,
     store::{Store, digest},
@@ -105,18 +106,21 @@ impl<T: DeserializeOwned> Editor<T> {
     /// Everything of a save but the write.
     pub(super) async fn prepare(&self, form: &Form) -> Result<Prepared, SaveError> {
         size::check_form(form)?;
-        let changes = difference::between(&form.base.settings, &form.settings)?;
+        let mut changes = difference::between(&form.base.settings, &form.settings)?;
         size::check_changes(&changes)?;
         let (mut stored, place) = (self.read_unchanged(form).await?, form.base.place());
         self.reveal(&mut stored, &place).await?;
 
         let before = self.read(&stored, &place);
         fixed::check(&before, &changes)?;
+        numbers::restore(&before, &form.base.settings, &mut changes)?;
+        let kept = Kept::of(&self.loader.prefix, &stored, &before, form, &changes)?;
         let start = Start {
             prefix: &self.loader.prefix,
             place: &place,
             stored: &stored,
             before: &before,
+            kept: &kept,
         };
         let read = |keys: &Keys| self.read(keys, &place);
         let check = |keys: &Keys| self.check(&stored, keys, &place);
@@ -137,7 +141,7 @@ impl<T: DeserializeOwned> Editor<T> {
         let (stored, place) = (self.read_unchanged(form).await?, form.base.place());
         let mut draft = self.earlier_keys(&stored, to, &note).await?;
         self.reveal(&mut draft, &place).await?;
-        self.encrypt_earlier_values(&stored, &mut draft, &place);
+        self.encrypt_earlier_values(&stored, &mut draft, &place)?;
         self.check(&stored, &draft, &place)?;
         self.write(&stored, draft, note).await
     }
@@ -157,6 +161,7 @@ impl<T: DeserializeOwned> Editor<T> {
             place,
             stored: draft,
             before: &prepared.reading,
+            kept: &Kept::without_placeholders(draft),
         };
         let secrets = prepared.reading.secret_fields();
         let encrypted = Draft::new(start, &secrets).encrypt(&keys).ok()?;
@@ -198,10 +203,17 @@ impl<T: DeserializeOwned> Editor<T> {
     }
 
     /// A value from the time before its key became a secret returns as a secret, unless the type reads it as a plain one.
-    fn encrypt_earlier_values(&self, stored: &Keys, draft: &mut Keys, place: &Place) {
+    /// So does a list with secrets.
+    fn encrypt_earlier_values(
+        &self,
+        stored: &Keys,
+        draft: &mut Keys,
+        place: &Place,
+    ) -> Result<(), SaveError> {
         let reading = self.read(draft, place);
         let secrets = reading.secret_fields();
         let secrets: SecretFields = secrets.iter().map(|it| reading.stored_names(it)).collect();
+        let kept = Kept::without_placeholders(stored);
         for (key, write) in draft.writes_since(stored) {
             let (Write::Plain(value), Some(name)) = (write, Name::of(&self.loader.prefix, &key))
             else {
@@ -210,8 +222,13 @@ impl<T: DeserializeOwned> Editor<T> {
             let was_secret = stored.entries.get(&key).is_some_and(|it| it.is_secret());
             if secrets.contains(&name.field) || (was_secret && !reading.is_plain(&name.field)) {
                 draft.write(key, Write::Secret(secret::from_value(&value)));
+            } else if let Some(items) = json_of(&value).filter(|it| it.is_array())
+                && let packed @ Write::Secret(_) = kept.write(&name, &items, &secrets)?
+            {
+                draft.write(key, packed);
             }
         }
+        Ok(())
     }
 
     async fn read_unchanged(&self, form: &Form) -> Result<Keys, SaveError> {

@@ -54,6 +54,7 @@ pub(super) fn of(
         (draft, after)
     };
     if after.fits {
+        start.kept.moves().check_arrived(&after)?;
         for Change { field, value } in &changes {
             (value.iter()).try_for_each(|value| after.check_arrived(field, value))?;
         }
@@ -74,7 +75,7 @@ fn add_new_secrets(
     let new = secrets.difference(&secrets_before);
     for field in new.filter(|field| !is_within(field, &changed)) {
         let value = field.iter().try_fold(settings, |json, name| json.get(name));
-        if let Some(value) = value.filter(|it| placeholder::find(it, field).is_none()) {
+        if let Some(value) = value.filter(|it| placeholder::find(it, field).is_empty()) {
             changes.retain(|it| !it.field.starts_with(field));
             changes.push(Change {
                 field: field.clone(),

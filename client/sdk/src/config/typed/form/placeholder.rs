@@ -6,21 +6,27 @@ use super::FieldPath;
 
 /// It names its field, so that it differs from the placeholders of other fields.
 pub(super) fn of(field: &FieldPath) -> Json {
-    format!("{BEGINNING}: {}>", field.join(".")).into()
+    let escaped = |name: &String| name.replace('\\', r"\\").replace('.', r"\.");
+    let names = Vec::from_iter(field.iter().map(escaped));
+    format!("<holdfast secret: {}>", names.join(".")).into()
 }
 
-/// The first field at or below `field` with a placeholder, also within other text.
-pub(super) fn find(json: &Json, field: &FieldPath) -> Option<Vec<String>> {
+/// The texts at or below `field` that are placeholders or were made of one, with their fields.
+pub(super) fn find<'a>(json: &'a Json, field: &FieldPath) -> Vec<(Vec<String>, &'a str)> {
     let within = |name: String, part| find(part, &[field, &[name]].concat());
     match json {
-        Json::String(text) if text.contains(BEGINNING) => Some(field.to_vec()),
-        Json::Array(items) => {
-            let mut items = items.iter().enumerate();
-            items.find_map(|(position, item)| within(position.to_string(), item))
+        Json::String(text) if TRACES.iter().any(|trace| text.contains(trace)) => {
+            vec![(field.to_vec(), text)]
         }
-        Json::Object(fields) => (fields.iter()).find_map(|(name, it)| within(name.clone(), it)),
-        _ => None,
+        Json::Array(items) => (items.iter().enumerate())
+            .flat_map(|(position, item)| within(position.to_string(), item))
+            .collect(),
+        Json::Object(fields) => (fields.iter())
+            .flat_map(|(name, part)| within(name.clone(), part))
+            .collect(),
+        _ => Vec::new(),
     }
 }
 
-const BEGINNING: &str = "<holdfast secret";
+/// One of them is left if a person has typed into a placeholder, or if a page has escaped its brackets.
+const TRACES: [&str; 2] = ["<holdfast secret", "holdfast secret: "];

@@ -11,10 +11,11 @@ use serde_json::{Map, Value as Json};
 
 use super::{FieldPath, Fields, SaveError, difference::SecretFields, placeholder};
 use crate::{
-    Chosen, Key, Layer,
+    Chosen, Key, Layer, Secret,
     config::typed::{
         deserialize::{Node, Usage},
-        loader::{Surveyed, plain_keys_in_secrets},
+        keys::Keys,
+        loader::{self, Surveyed, plain_keys_in_secrets},
     },
 };
 
@@ -65,13 +66,13 @@ impl Reading {
         }
     }
 
-    /// The fields that the type reads as secrets, outside of lists.
+    /// The fields that the type reads as secrets, also within lists.
     pub(super) fn secret_fields(&self) -> SecretFields {
         fn add(node: &Node, field: &FieldPath, found: &mut SecretFields) {
             match (node.state.usage, &node.content) {
                 (Usage::Secret | Usage::DiscardedSecret, _) => drop(found.insert(field.to_vec())),
-                (Usage::Plain | Usage::Discarded, Content::Group(parts)) => {
-                    for part in parts {
+                (Usage::Plain | Usage::Discarded, content) => {
+                    for part in content.parts() {
                         add(part, &below(field, part), found);
                     }
                 }
@@ -112,6 +113,22 @@ impl Reading {
         let node = self.node(field).filter(|node| !node.state.is_unused)?;
         let source = self.source(node)?;
         (!marks_empty(source.entry.key.as_bytes())).then(|| source.layer.clone())
+    }
+
+    /// The key that a field has its value from.
+    pub(super) fn key(&self, field: &FieldPath) -> Option<&Key> {
+        Some(&self.source(self.node(field)?)?.entry.key)
+    }
+
+    /// The depth of the outermost list that contains a field.
+    pub(super) fn list_above(&self, field: &FieldPath) -> Option<usize> {
+        let is_list = |node: &Node| matches!(node.content, Content::List(_));
+        (0..field.len()).find(|&depth| self.node(&field[..depth]).is_some_and(is_list))
+    }
+
+    /// The secrets of the keys that were read, by their names in the nodes.
+    pub(super) fn revealed(&self, keys: &Keys) -> BTreeMap<String, Secret> {
+        loader::revealed(&self.chosen, &keys.revealed(true))
     }
 
     /// The layer of the key that has chosen the variant of a group, if lower layers have the fields of another one.
@@ -242,7 +259,7 @@ impl Reading {
         node.state.usage
     }
 
-    fn node(&self, field: &FieldPath) -> Option<&Node> {
+    pub(super) fn node(&self, field: &FieldPath) -> Option<&Node> {
         (field.iter()).try_fold(&self.settings, |node, name| part(node, name))
     }
 
@@ -269,10 +286,12 @@ impl Reading {
         Some(match (node.state.usage, &node.content) {
             (Usage::Plain, _) if node.origin == Origin::Absent => to_json(node),
             _ if node.origin == Origin::Absent => return None,
+            (Usage::Secret, _) if is_empty_default(node) => to_json(node),
             (Usage::Secret | Usage::DiscardedSecret, _) => placeholder::of(field),
+            (_, Content::Secret(_)) if in_list => placeholder::of(field),
             (_, Content::Scalar(Scalar::Null)) => Json::Null,
             // A list is saved as a whole, so its items must keep the fields of a newer version.
-            (Usage::Ignored, _) if in_list => to_json(node),
+            (Usage::Ignored, _) if in_list => show_ignored(node, field),
             (Usage::Ignored, _) => return None,
             (Usage::Unknown, _) | (_, Content::InvalidJson(..)) => placeholder::of(field),
             (_, Content::List(items)) => {
@@ -295,16 +314,41 @@ fn is_own_key(node: &Node) -> bool {
     matches!(node.origin, Origin::Key(_) | Origin::Path(_)) && !node.state.is_unused
 }
 
-/// A list is one value, so none of its items can be encrypted.
+/// Whether a node is stored as a secret, or has a part that is.
+pub(super) fn has_secret(node: &Node) -> bool {
+    matches!(node.content, Content::Secret(_)) || node.content.parts().iter().any(has_secret)
+}
+
+/// A placeholder would suggest that a secret is set.
+fn is_empty_default(node: &Node) -> bool {
+    let is_empty = match &node.content {
+        Content::List(items) => items.is_empty(),
+        value => value.scalar() == Some(Scalar::Text(String::new())),
+    };
+    node.origin == Origin::Default && is_empty
+}
+
+/// A part of a list that the type does not know, without its secrets.
+fn show_ignored(node: &Node, field: &FieldPath) -> Json {
+    let show = |part: &Node| show_ignored(part, &below(field, part));
+    match &node.content {
+        _ if !has_secret(node) => to_json(node),
+        Content::List(items) => items.iter().map(show).collect(),
+        Content::Group(parts) => parts.iter().map(|it| (&*it.name, show(it))).collect(),
+        _ => placeholder::of(field),
+    }
+}
+
+/// Fails unless each secret within a list is stored as one.
 fn check_items(node: &Node, field: &FieldPath) -> Result<(), SaveError> {
     let parts = node.content.parts().iter();
     for part in parts.filter(|part| part.origin != Origin::Absent) {
         let field = below(field, part);
         match part.state.usage {
-            Usage::Secret | Usage::DiscardedSecret => {
-                return Err(SaveError::at(&field, WITHIN_LIST));
+            _ if matches!(part.content, Content::Secret(_)) => {}
+            Usage::Secret | Usage::DiscardedSecret | Usage::Unknown => {
+                return Err(SaveError::at(&field, UNCLEAR));
             }
-            Usage::Unknown => return Err(SaveError::at(&field, UNCLEAR)),
             Usage::Ignored => {}
             Usage::Plain | Usage::Discarded => check_items(part, &field)?,
         }
@@ -324,13 +368,14 @@ fn to_json(node: &Node) -> Json {
 fn sort_fields(node: &mut Node) {
     if let Content::Group(fields) = &mut node.content {
         fields.sort_by(|one, other| one.name.cmp(&other.name));
-        fields.iter_mut().for_each(sort_fields);
     }
+    (node.content.parts_mut().into_iter().flatten()).for_each(sort_fields);
 }
 
 fn part<'a>(group: &'a Node, name: &str) -> Option<&'a Node> {
-    let Content::Group(fields) = &group.content else {
-        return None;
+    let fields = match &group.content {
+        Content::List(items) => return items.get(name.parse::<usize>().ok()?),
+        content => content.parts(),
     };
     let position = fields.partition_point(|field| field.name.as_str() < name);
     fields.get(position).filter(|field| field.name == name)
@@ -341,8 +386,6 @@ fn below(field: &FieldPath, part: &Node) -> Vec<String> {
 }
 
 const UNCLEAR: &str = "the type of the settings does not tell whether this value is a secret; give its variants a tag, or its secret a name of its own";
-const WITHIN_LIST: &str =
-    "a secret within a list cannot be encrypted; use a map for the entries instead of a list";
 const NOT_READ: &str =
     "the service would not use this value; check its name, and the fields that belong with it";
 const LEASED: &str =
