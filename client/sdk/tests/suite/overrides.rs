@@ -114,6 +114,17 @@ async fn problem(config: &Config<Shop>, word: &str) {
 }
 
 #[tokio::test]
+async fn an_override_ranks_above_the_environment() {
+    let home = Home::new().await;
+    home.place(HOUR, "number = 99");
+    let variables = [("SHOP_NUMBER", "8"), ("SHOP_HOST", "db-8")];
+    let variables = variables.map(|(name, text)| (name.to_owned(), text.to_owned()));
+    let builder = home.builder().env_from("SHOP_", variables);
+    let shop = builder.open().await.unwrap().load_full();
+    assert_eq!((shop.number, shop.host.as_str()), (99, "db-8"));
+}
+
+#[tokio::test]
 async fn an_override_has_priority_is_reported_and_expires() {
     let home = Home::new().await;
     let config = home.open().await;

@@ -7,6 +7,8 @@
 mod family;
 
 mod cluster;
+mod environment;
+mod errors;
 mod forms;
 mod laws;
 mod layers;
@@ -16,6 +18,7 @@ mod passwords;
 mod placeholders;
 mod put_config;
 mod secrecy;
+mod setup;
 
 use std::{fmt::Debug, net::TcpListener, time::Duration};
 

@@ -1,5 +1,6 @@
 //! Settings for opening a configuration.
 
+mod editor;
 mod options;
 
 use std::{
@@ -15,7 +16,7 @@ use serde_json::Value as Json;
 use tokio::task::JoinSet;
 
 use super::{
-    Config, ConfigEditor, ConfigError, Live, Shared,
+    Config, ConfigError, Live, Shared,
     fallback::Fallback,
     follower::Follower,
     form::{Editor, Store},
@@ -217,56 +218,6 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
             #[cfg(feature = "formats")]
             Source::File(path) => super::file::open(path, self.loader()?),
         }
-    }
-
-    /// Returns a handle that shows and saves the settings although they cannot be opened. Use it for the set-up page of a
-    /// new installation, and for the repair of a value that a new version checks more strictly. The call reads nothing.
-    ///
-    /// # Errors
-    ///
-    /// Returns [`ConfigError::Defaults`] or [`ConfigError::Environment`] if that option cannot work, and
-    /// [`ConfigError::File`] if the settings come from a file.
-    ///
-    /// # Examples
-    ///
-    /// ```
-    /// use holdfast_client::testing::MemoryStore;
-    ///
-    /// #[derive(serde::Deserialize)]
-    /// struct Gate {
-    ///     base_url: String,
-    /// }
-    ///
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// let builder = MemoryStore::new().config::<Gate>("gate/");
-    /// assert!(builder.clone().open().await.is_err());
-    ///
-    /// let editor = builder.editor()?;
-    /// let mut form = editor.form().await?;
-    /// form.settings["base_url"] = "https://gate.example".into();
-    /// editor.save(&form, "set up by Ann").await?;
-    ///
-    /// assert_eq!(builder.open().await?.load().base_url, "https://gate.example");
-    /// # Ok(()) }
-    /// ```
-    pub fn editor(&self) -> Result<ConfigEditor<T>, ConfigError> {
-        let store = match &self.source {
-            Source::Cluster(client) => Store::Cluster {
-                client: client.clone(),
-                mirror: None,
-            },
-            Source::Memory(store) => Store::Memory(store.clone()),
-            #[cfg(feature = "formats")]
-            Source::File(path) => return Err(super::file::has_no_form(path)),
-        };
-        // A cache may remember earlier keys, and then `open` refuses an empty prefix whatever the options allow.
-        let loader = ConfigLoader {
-            accepts_empty: false.into(),
-            ..self.loader()?
-        };
-        let editor = Editor::new(Arc::new(loader), store, self.reveal_reason());
-        Ok(ConfigEditor::new(editor, None))
     }
 
     fn reveal_reason(&self) -> Option<String> {
