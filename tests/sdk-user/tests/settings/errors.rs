@@ -10,7 +10,6 @@ use crate::{edit, open};
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-#[expect(dead_code, reason = "only the errors of the fields count")]
 struct Site {
     port: u16,
     offset: i8,

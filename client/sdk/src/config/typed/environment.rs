@@ -6,7 +6,7 @@ use std::{
 };
 
 use holdfast_model::{
-    layer::split_name,
+    layer::split_setting,
     setting::{Origin, Variable},
 };
 use holdfast_proto::name::encode_if_needed;
@@ -85,7 +85,7 @@ fn parse(prefix: &str, name: OsString, text: OsString) -> Result<Variable, Confi
     let names = name[prefix.len()..].to_lowercase();
     let parts: Vec<_> = names.split("__").map(encode_if_needed).collect();
     let field = parts.join("/");
-    if names.split("__").any(str::is_empty) || split_name(&field).is_err() {
+    if names.split("__").any(str::is_empty) || split_setting(&field).is_err() {
         return Err(unusable(name, NO_FIELD));
     }
     let name = name.to_owned();
