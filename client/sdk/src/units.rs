@@ -9,6 +9,8 @@
 //!     timeout: Duration,
 //!     #[serde(with = "holdfast_client::units::size")]
 //!     limit: u64,
+//!     #[serde(default, with = "holdfast_client::units::duration::option")]
+//!     keep_for: Option<Duration>,
 //! }
 //!
 //! let upload: Upload = serde_json::from_str(r#"{"timeout": "1m 30s", "limit": "5 MiB"}"#)?;
@@ -16,6 +18,35 @@
 //! assert_eq!(upload.limit, 5 << 20);
 //! # Ok::<(), serde_json::Error>(())
 //! ```
+
+/// Defines the module `option` within the module of a unit.
+macro_rules! option {
+    ($type:ty) => {
+        /// The same for an `Option`. Also give the field serde's `default`, so that it may be missing in any format.
+        pub mod option {
+            use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+            #[derive(Deserialize, Serialize)]
+            #[serde(transparent)]
+            struct WithUnit(#[serde(with = "super")] $type);
+
+            /// Serializes `None`, or a value with its unit.
+            pub fn serialize<S: Serializer>(
+                value: &Option<$type>,
+                to: S,
+            ) -> Result<S::Ok, S::Error> {
+                value.map(WithUnit).serialize(to)
+            }
+
+            /// Deserializes `None`, or a value with its unit.
+            pub fn deserialize<'de, D: Deserializer<'de>>(
+                from: D,
+            ) -> Result<Option<$type>, D::Error> {
+                Ok(Option::<WithUnit>::deserialize(from)?.map(|value| value.0))
+            }
+        }
+    };
+}
 
 /// A [`std::time::Duration`] as text with units: `500ms`, `30s`, `1h 30m`, `7d`.
 ///
@@ -31,6 +62,8 @@ pub mod duration {
 
     use holdfast_proto::Value;
     use serde::{Deserialize, Deserializer, Serializer, de::Error as _};
+
+    option!(std::time::Duration);
 
     /// Serializes a duration as text, in the largest unit that needs no fraction.
     pub fn serialize<S: Serializer>(duration: &Duration, to: S) -> Result<S::Ok, S::Error> {
@@ -56,6 +89,8 @@ pub mod duration {
 /// ```
 pub mod size {
     use serde::{Deserializer, Serializer, de::Error, de::Visitor};
+
+    option!(u64);
 
     const UNITS: [(&str, u64); 10] = [
         ("", 1),

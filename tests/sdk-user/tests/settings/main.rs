@@ -7,6 +7,7 @@
 mod family;
 
 mod cluster;
+mod derives;
 mod environment;
 mod errors;
 mod forms;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use holdfast_client::{KeyRange, PutOptions, RangeOptions, WriteError};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
 use crate::{Cluster, TIMEOUT};
@@ -21,6 +22,51 @@ async fn two_calls_at_once_never_mix() {
         };
         assert_eq!(*cluster.open::<Json>("app/").await.load(), later);
     }
+}
+
+#[derive(Debug, PartialEq, Deserialize, Serialize)]
+struct Newer {
+    port: u16,
+    #[serde(default = "ten_years")]
+    keep_days: Option<u32>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    hosts: Vec<String>,
+}
+
+fn ten_years() -> Option<u32> {
+    Some(3650)
+}
+
+#[tokio::test]
+async fn a_structure_leaves_the_names_of_a_newer_version_but_not_its_own() {
+    #[derive(Serialize)]
+    struct Older {
+        port: u16,
+    }
+    let cluster = Cluster::start().await;
+    let client = &cluster.client;
+    let mut newer = Newer {
+        port: 80,
+        keep_days: Some(7),
+        hosts: vec!["a".to_owned()],
+    };
+    client.put_config("app/", &newer).await.unwrap();
+    client
+        .put_config("app/", &Older { port: 81 })
+        .await
+        .unwrap();
+    newer.port = 81;
+    assert_eq!(*cluster.open::<Newer>("app/").await.load(), newer);
+
+    (newer.keep_days, newer.hosts) = (None, Vec::new());
+    client.put_config("app/", &newer).await.unwrap();
+    assert_eq!(*cluster.open::<Newer>("app/").await.load(), newer);
+
+    client
+        .put_config("app/", &Older { port: 81 })
+        .await
+        .unwrap();
+    assert_eq!(*cluster.open::<Newer>("app/").await.load(), newer);
 }
 
 #[tokio::test]

@@ -12,7 +12,6 @@ use std::{
 
 use holdfast_model::setting::Variable;
 use serde::de::DeserializeOwned;
-use serde_json::Value as Json;
 use tokio::task::JoinSet;
 
 use super::{
@@ -37,6 +36,7 @@ use crate::{
             optional::make_optional,
             publish::{publish, publish_briefly},
         },
+        values::Serialized,
     },
 };
 
@@ -49,7 +49,7 @@ pub struct ConfigBuilder<T> {
     prefix: String,
     allows_empty_start: bool,
     place: Place,
-    defaults: Result<Option<Json>, ConfigError>,
+    defaults: Result<Option<Serialized>, ConfigError>,
     environment: Result<Vec<Variable>, ConfigError>,
     validator: Validator<T>,
     /// Tells this configuration from others of the same type.
@@ -238,7 +238,7 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
                 instance,
                 ..self.place.clone()
             },
-            defaults: self.defaults.clone()?,
+            defaults: self.defaults.clone()?.map(|it| it.with_plaintexts()),
             environment: self.environment.clone()?,
             validator: Arc::clone(&self.validator),
             accepts_empty: self.allows_empty_start.into(),
@@ -248,7 +248,8 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
     /// The schema as it is published. It contains no value of the environment.
     fn complete_schema(&self) -> Option<ConfigSchema> {
         let mut schema = self.schema.clone()?;
-        schema.defaults = self.defaults.clone().ok().flatten().unwrap_or_default();
+        let defaults = self.defaults.as_ref().ok().and_then(Option::as_ref);
+        schema.defaults = defaults.map(Serialized::with_blanks).unwrap_or_default();
         schema.reported = self.reports;
         for variable in self.environment.iter().flatten() {
             make_optional(&mut schema.schema, &variable.field);

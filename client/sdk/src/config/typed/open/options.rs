@@ -3,13 +3,15 @@
 use std::{any::Any, fmt, path::PathBuf, sync::Arc, time::Duration};
 
 use serde::{Serialize, de::DeserializeOwned};
-use serde_json::Value as Json;
 
 use super::ConfigBuilder;
 use crate::{
     MirrorReveal, Secret, StartPolicy,
     cache::CacheLocation,
-    config::typed::{ConfigError, FieldError, environment},
+    config::{
+        typed::{ConfigError, FieldError, environment},
+        values::Serialized,
+    },
 };
 
 impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
@@ -50,6 +52,8 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
     /// `T`, or the data that figment read from files
     /// (`figment.extract::<serde_json::Value>()?`).
     ///
+    /// The default of a [`Secret`] field stays in this process: neither a form nor a published schema shows it.
+    ///
     /// If the value does not serialize to fields, [`open`](Self::open) fails with [`ConfigError::Defaults`].
     ///
     /// # Examples
@@ -70,12 +74,12 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
     /// # Ok(()) }
     /// ```
     pub fn defaults(mut self, defaults: impl Serialize) -> Self {
-        self.defaults = match serde_json::to_value(defaults) {
-            Ok(json @ Json::Object(_)) => Ok(Some(json)),
+        self.defaults = match Serialized::of(&defaults) {
+            Ok(defaults) if defaults.json.is_object() => Ok(Some(defaults)),
             Ok(_) => Err(ConfigError::Defaults(
                 "they do not serialize to fields".to_owned(),
             )),
-            Err(error) => Err(ConfigError::Defaults(error.to_string())),
+            Err(error) => Err(ConfigError::Defaults(error)),
         };
         self
     }

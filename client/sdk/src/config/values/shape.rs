@@ -1,24 +1,42 @@
-//! Finds the values that serde_json turns into `null` although they are not `None`, so that no absent key stands for them.
+//! What the JSON of a caller's value does not tell: what each `null` stands for, and which groups are structures.
+
+use std::collections::BTreeSet;
 
 use holdfast_proto::name;
+use holdfast_seal::field::collecting;
 use serde::{
     Serialize,
     ser::{self, Error as _},
 };
 use serde_json::{Error, Value as Json};
 
-pub(super) enum NotNone {
-    Infinite(f64),
-    /// Only its name matters.
-    Unit,
+/// Fields are spelled as in keys. The top is the empty field.
+#[derive(Default)]
+pub(super) struct Shape {
+    /// The fields that are `null` in JSON and still need a key.
+    pub(super) nulls: Vec<(String, Null)>,
+    /// The fields that are `None`, or that `skip_serializing_if` has left out.
+    pub(super) absent: BTreeSet<String>,
+    /// The maps and enums. Unlike a structure, which may be that of an older version, they have no part beyond their JSON.
+    pub(super) complete: BTreeSet<String>,
+    /// The top is a structure without `flatten`.
+    pub(super) is_structure: bool,
 }
 
-/// Returns them with their fields. An error begins with the field that cannot be stored.
-pub(super) fn not_none(config: &impl Serialize) -> Result<Vec<(String, NotNone)>, String> {
-    let mut finder = Finder::default();
-    match config.serialize(&mut finder) {
-        Ok(()) => Ok(finder.found),
-        Err(error) => Err(format!("{}: {error}", finder.path.join("/"))),
+pub(super) enum Null {
+    Infinite(f64),
+    /// `None`, or a unit, of which only the name matters.
+    Nothing,
+}
+
+impl Shape {
+    /// An error begins with the field that cannot be stored.
+    pub(super) fn of(config: &impl Serialize) -> Result<Self, String> {
+        let mut finder = Finder::default();
+        match collecting(|| config.serialize(&mut finder)).0 {
+            Ok(()) => Ok(finder.shape),
+            Err(error) => Err(format!("{}: {error}", finder.path.join("/"))),
+        }
     }
 }
 
@@ -28,13 +46,13 @@ struct Finder {
     /// A list is one JSON value, so its items have no keys.
     in_list: bool,
     within: Within,
-    /// The configuration is a map, such as a JSON value, whose `null` is what a service reads as `None`.
+    /// The configuration is a map, such as a JSON value, whose `null` stands for no key.
     is_untyped: bool,
-    found: Vec<(String, NotNone)>,
+    shape: Shape,
 }
 
 /// What a value is the whole content of.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy, Default, PartialEq)]
 enum Within {
     #[default]
     Field,
@@ -63,8 +81,31 @@ impl Finder {
         Ok(())
     }
 
-    fn store(&mut self, value: NotNone) -> Result<(), Error> {
-        self.found.push((self.path.join("/"), value));
+    /// The field of the value, unless it is within a list.
+    fn field(&self) -> Option<String> {
+        (!self.in_list).then(|| self.path.join("/"))
+    }
+
+    fn note_null(&mut self, null: Null) -> Result<(), Error> {
+        let field = self.field();
+        self.shape.nulls.extend(field.map(|field| (field, null)));
+        Ok(())
+    }
+
+    fn note_absent(&mut self) {
+        self.shape.absent.extend(self.field());
+    }
+
+    fn note_complete(&mut self) {
+        self.shape.complete.extend(self.field());
+    }
+
+    fn refuse_in_some(&self) -> Result<(), Error> {
+        if self.within == Within::Some {
+            return Err(Error::custom(
+                "`Some` without a value would read back as `None`; use an enum",
+            ));
+        }
         Ok(())
     }
 }
@@ -96,18 +137,24 @@ impl ser::Serializer for &mut Finder {
         serialize_bool(bool), serialize_char(char), serialize_str(&str), serialize_bytes(&[u8]),
         serialize_i8(i8), serialize_i16(i16), serialize_i32(i32), serialize_i64(i64),
         serialize_u8(u8), serialize_u16(u16), serialize_u32(u32), serialize_u64(u64),
-        serialize_unit_variant(Name, u32, Name),
     }
 
     methods! {
         Self = std::convert::identity;
         serialize_seq(Option<usize>), serialize_tuple(usize), serialize_tuple_struct(Name, usize),
-        serialize_tuple_variant(Name, u32, Name, usize), serialize_struct(Name, usize),
+    }
+
+    fn serialize_struct(self, _: Name, _: usize) -> Result<Self, Error> {
+        self.shape.is_structure |= self.path.is_empty();
+        Ok(self)
     }
 
     fn serialize_map(self, length: Option<usize>) -> Result<Self, Error> {
         // A structure with `flatten` has no length.
-        self.is_untyped |= self.path.is_empty() && length.is_some();
+        if length.is_some() {
+            self.is_untyped |= self.path.is_empty();
+            self.note_complete();
+        }
         Ok(self)
     }
 
@@ -131,26 +178,22 @@ impl ser::Serializer for &mut Finder {
                 "NaN cannot be stored, nor infinity within a list; use a finite number",
             ))
         } else {
-            self.store(NotNone::Infinite(number))
+            self.note_null(Null::Infinite(number))
         }
     }
 
     fn serialize_none(self) -> Result<(), Error> {
-        match self.within {
-            Within::Some => Err(Error::custom(
-                "`Some` without a value would read back as `None`; use an enum",
-            )),
-            Within::Variant if !self.in_list => self.store(NotNone::Unit),
-            _ => Ok(()),
-        }
+        self.refuse_in_some()?;
+        self.note_absent();
+        self.note_null(Null::Nothing)
     }
 
     fn serialize_unit(self) -> Result<(), Error> {
-        // Its name may be all that matters, as with a flattened unit variant.
-        if matches!(self.within, Within::Field) && !self.is_untyped {
-            self.within = Within::Variant;
+        self.refuse_in_some()?;
+        if self.is_untyped && self.within == Within::Field {
+            return Ok(());
         }
-        self.serialize_none()
+        self.note_null(Null::Nothing)
     }
 
     fn serialize_unit_struct(self, _: Name) -> Result<(), Error> {
@@ -170,6 +213,16 @@ impl ser::Serializer for &mut Finder {
         value.serialize(self)
     }
 
+    fn serialize_unit_variant(self, _: Name, _: u32, _: Name) -> Result<(), Error> {
+        self.note_complete();
+        Ok(())
+    }
+
+    fn serialize_tuple_variant(self, _: Name, _: u32, _: Name, _: usize) -> Result<Self, Error> {
+        self.note_complete();
+        Ok(self)
+    }
+
     fn serialize_newtype_variant<T: Serialize + ?Sized>(
         self,
         _: Name,
@@ -177,6 +230,7 @@ impl ser::Serializer for &mut Finder {
         variant: Name,
         value: &T,
     ) -> Result<(), Error> {
+        self.note_complete();
         self.part(variant, Within::Variant, value)
     }
 
@@ -187,6 +241,7 @@ impl ser::Serializer for &mut Finder {
         variant: Name,
         _: usize,
     ) -> Result<Self, Error> {
+        self.note_complete();
         self.path.push(name::encode_if_needed(variant));
         Ok(self)
     }
@@ -223,6 +278,13 @@ macro_rules! compound {
             fn $method<T: Serialize + ?Sized>(&mut self, $($name: Name,)? value: &T) -> Result<(), Error> {
                 self.$call($($name, Within::Field,)? value)
             }
+
+            $(fn skip_field(&mut self, $name: Name) -> Result<(), Error> {
+                self.path.push(name::encode_if_needed($name));
+                self.note_absent();
+                self.path.pop();
+                Ok(())
+            })?
 
             methods! { () = |_| (); end(), }
         }

@@ -1,0 +1,78 @@
+//! The transaction that turns the keys below a prefix into those of a caller's structure.
+
+use std::collections::BTreeMap;
+
+use holdfast_model::{layer::marks_empty, secret::list};
+
+use super::{
+    fields::{FieldValue, Fields},
+    leaf_value, no_new_keys,
+};
+use crate::{Condition, Entry, Key, Operation, Page, Transaction};
+
+pub(super) fn replacement(
+    prefix: &str,
+    existing: &Page,
+    fields: &Fields,
+) -> Result<Transaction, String> {
+    let mut transaction = Transaction::new().when(no_new_keys(prefix, existing.revision));
+    let mut new = BTreeMap::from_iter(&fields.values);
+    for entry in &existing.entries {
+        let value = new.remove(&entry.key);
+        if entry.lease.is_some() {
+            if value.is_some_and(|value| value.plain().is_none_or(|it| Some(it) != entry.value)) {
+                return Err(format!(
+                    "{} has a lease, so it is no stored setting; change it in the program that writes it",
+                    entry.key
+                ));
+            }
+        } else if let Some(value) = value {
+            transaction = transaction.then(put(&entry.key, value, entry.is_secret()));
+        } else if is_outdated(prefix, entry, fields)? {
+            transaction = transaction
+                .when(Condition::modified_at(&entry.key, entry.modified))
+                .then(Operation::delete(&entry.key));
+        }
+    }
+    for (key, value) in new {
+        transaction = transaction.then(put(key, value, false));
+    }
+    Ok(transaction)
+}
+
+fn put(key: &Key, value: &FieldValue, is_secret: bool) -> Operation {
+    match value {
+        FieldValue::Plain(value) => Operation::put(key, value.clone()),
+        FieldValue::Secret(secret) => Operation::put_secret(key, secret.clone()),
+        FieldValue::List(items) if is_secret => {
+            Operation::put_secret(key, list::pack(items.clone(), Vec::new()))
+        }
+        FieldValue::List(items) => Operation::put(key, leaf_value(items)),
+    }
+}
+
+/// Whether a key that gets no value must be deleted.
+fn is_outdated(prefix: &str, entry: &Entry, fields: &Fields) -> Result<bool, String> {
+    let key = &entry.key;
+    let name = String::from_utf8_lossy(&key.as_bytes()[prefix.len()..]);
+    let is_override = name.contains('@') && !marks_empty(name.as_bytes());
+    let is_own = fields.owns(&name);
+    if is_override || (fields.is_structure() && !is_own) {
+        return Ok(false);
+    }
+    if entry.is_secret() && !fields.has_removed(&name) {
+        // No service could read a value beside a key below it.
+        return match fields.value_above(&format!("{prefix}{name}")) {
+            Some(above) => Err(format!(
+                "{above} would have a value, but {key} is below it; delete that key first"
+            )),
+            None => Ok(false),
+        };
+    }
+    if !is_own && prefix.ends_with(char::is_alphanumeric) {
+        return Err(format!(
+            "{key} would be deleted, but it is no field of these settings; if the prefix lacks its slash, write \"{prefix}/\""
+        ));
+    }
+    Ok(true)
+}
