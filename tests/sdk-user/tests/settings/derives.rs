@@ -3,7 +3,10 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use holdfast_client::{
-    Client, KeyRange, RangeOptions, Secret, WriteError, testing::MemoryStore, units,
+    Client, KeyRange, Place, RangeOptions, Secret, WriteError,
+    config::{ConfigSchema, SchemaChecker},
+    testing::MemoryStore,
+    units,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -119,6 +122,17 @@ async fn defaults_fill_secrets_and_no_form_shows_them() {
 }
 
 #[tokio::test]
+async fn a_changed_list_keeps_its_default_secrets_and_encrypts_them() {
+    let builder = MemoryStore::new().config::<Portal>("").allow_empty_start();
+    let config = builder.defaults(filled()).reveal("test").open().await;
+    let config = config.unwrap();
+    let renamed = edit(&config, |it| it["providers"][1]["user"] = json!("eve")).await;
+    renamed.unwrap();
+    assert_eq!(config.load().providers, [login("ann"), login("eve")]);
+    assert!(config.status().plain_secrets.is_empty());
+}
+
+#[tokio::test]
 async fn a_schema_has_no_secret_default_and_accepts_its_blanks() {
     #[derive(Default, Deserialize, Serialize, schemars::JsonSchema)]
     #[serde(default)]
@@ -151,9 +165,9 @@ async fn a_schema_has_no_secret_default_and_accepts_its_blanks() {
     };
     let text = tokio::time::timeout(TIMEOUT, published).await.unwrap();
     assert_no_secret(&text);
-    let schema = holdfast_client::config::ConfigSchema::from_json(&text).unwrap();
-    let checker = holdfast_client::config::SchemaChecker::new(schema).unwrap();
-    assert_eq!(checker.check(&holdfast_client::Place::default(), []), []);
+    let schema = ConfigSchema::from_json(&text).unwrap();
+    let checker = SchemaChecker::new(schema).unwrap();
+    assert_eq!(checker.check(&Place::default(), []), []);
 }
 
 #[tokio::test]
