@@ -6,6 +6,7 @@ mod differential;
 mod disposable;
 mod kv;
 mod links;
+mod lists;
 mod logins;
 pub(crate) mod lost_history;
 mod lost_keys;

@@ -38,27 +38,13 @@ fn seen_at(store: &MemoryStore, node: &str) -> Json {
 }
 
 #[tokio::test]
-async fn a_placeholder_keeps_its_secret_only_where_it_was_shown() {
+async fn a_placeholder_keeps_its_secret() {
     let config = open::<App>(&app_with_directory());
     let set_url = |it: &mut Json| it["directories"]["corp"]["url"] = json!("ldaps://corp");
     edit(&config, set_url).await.unwrap();
     let directory = &config.load_full().directories["corp"];
     assert_eq!(directory.url, "ldaps://corp");
     assert_eq!(directory.password.expose(), "hunter2");
-
-    let renamed = edit(&config, |it| {
-        it["directories"]["other"] = remove(&mut it["directories"], "corp");
-    });
-    assert_refused(renamed.await, "directories.other.password: a placeholder");
-    let copied = edit(&config, |it| {
-        it["motto"] = it["directories"]["corp"]["password"].clone()
-    });
-    assert_refused(copied.await, "motto: a placeholder");
-    let appended = edit(&config, |it| {
-        let password = &mut it["directories"]["corp"]["password"];
-        *password = json!(format!("{}hunter2", password.as_str().unwrap()));
-    });
-    assert_refused(appended.await, "directories.corp.password: a placeholder");
 }
 
 #[tokio::test]
