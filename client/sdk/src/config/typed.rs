@@ -152,6 +152,8 @@ pub struct ConfigStatus {
     pub override_problem: Option<String>,
     /// The keys that fill a [`Secret`](crate::Secret) field although they are stored as plaintext. The service works with them.
     pub plain_secrets: Vec<Key>,
+    /// The keys that use an alias of a field, and give way to a key with the field's own name in the same layer.
+    pub shadowed_keys: Vec<Key>,
 }
 
 /// A state of the stored settings that a [`Config`] has rejected.
@@ -213,6 +215,8 @@ struct Loaded<T> {
     secrets: BTreeSet<Key>,
     /// The keys that fill fields for secrets although they are not encrypted.
     plain_secrets: BTreeSet<Key>,
+    /// The keys that give way to another name of their field.
+    shadowed_keys: BTreeSet<Key>,
     /// By field name, with the parts joined with `/`.
     sources: BTreeMap<String, Explanation>,
     /// The fields among them that lower layers have for another variant.
@@ -238,6 +242,7 @@ impl<T> Config<T> {
                 revision: 0,
                 secrets: BTreeSet::new(),
                 plain_secrets: BTreeSet::new(),
+                shadowed_keys: BTreeSet::new(),
                 sources: BTreeMap::new(),
                 unused: BTreeSet::new(),
                 active_override: None,
@@ -344,6 +349,7 @@ impl<T> Config<T> {
             override_in_use: loaded.active_override.clone(),
             override_problem: self.shared.override_problem.borrow().clone(),
             plain_secrets: loaded.plain_secrets.iter().cloned().collect(),
+            shadowed_keys: loaded.shadowed_keys.iter().cloned().collect(),
             report_problem: reporter.and_then(|reporter| reporter.status().problem),
         }
     }

@@ -110,9 +110,9 @@ async fn a_secret_behind_a_buffer_of_the_type_is_refused_and_never_shown() {
 async fn half_of_a_flattened_option_is_not_saved() {
     let config = open::<Flat<Option<Login>>>(&MemoryStore::new());
     let half = edit(&config, |it| it["user"] = json!("ann"));
-    assert_refused(half.await, "user: the service would not use this value");
+    assert_refused(half.await, "password: it is missing");
     let half = edit(&config, |it| it["password"] = json!("hunter2"));
-    assert_refused(half.await, "password: the service would not use this value");
+    assert_refused(half.await, "user: it is missing");
     let whole = json!({"user": "ann", "password": "hunter2"});
     edit(&config, |it| *it = whole).await.unwrap();
     assert!(config.load().all.is_some());
@@ -162,7 +162,7 @@ async fn a_secret_that_a_field_has_refused_is_an_error() {
         let opened = store.config::<T>("").reveal("test").open_blocking();
         opened.err().map(|it| it.to_string()).unwrap_or_default()
     }
-    let store = store_with(json!({"user": "ann"}));
+    let store = store_with(json!({"user": "ann", "password": "plain"}));
     let config = open::<Flat<Option<Login<String>>>>(&store);
     store.put_secret("password", "hunter2");
     let error = rejection::<Flat<Option<Login<String>>>>(&store);
@@ -183,12 +183,8 @@ async fn a_secret_that_a_field_has_refused_is_an_error() {
         Hidden(Login),
     }
     assert_eq!(rejection::<Either>(&store), "", "another variant uses it");
-    assert_eq!(
-        rejection::<Flat<Option<Login<u8>>>>(&store_with(json!({"user": "ann"}))),
-        ""
-    );
 
-    let removed = edit(&config, |it| drop(crate::remove(it, "password")));
+    let removed = edit(&config, |it| *it = json!({}));
     removed.await.unwrap();
     assert_eq!(config.status().rejected, None);
 }

@@ -13,9 +13,9 @@ use crate::{
 };
 
 #[derive(Debug, PartialEq, Deserialize)]
-struct Flat<T> {
+pub(super) struct Flat<T> {
     #[serde(flatten)]
-    all: T,
+    pub(super) all: T,
 }
 
 #[derive(Debug, PartialEq, Deserialize, Serialize, JsonSchema)]
@@ -31,14 +31,14 @@ enum Archive {
 }
 
 /// `keys` has the complete names of the keys.
-fn open<T>(keys: &Json, defaults: &Json) -> Result<Config<T>, String>
+pub(super) fn open<T>(keys: &Json, defaults: &Json) -> Result<Config<T>, String>
 where
     T: DeserializeOwned + Send + Sync + 'static,
 {
     let store = MemoryStore::new();
     let keys = keys.as_object().unwrap().iter();
     store.put_all(keys.map(|(key, json)| (key, Value::Json(json.to_string()))));
-    let builder = store.config("").node("n1").defaults(defaults);
+    let builder = store.config("").role("web").node("n1").defaults(defaults);
     builder.open_blocking().map_err(|error| error.to_string())
 }
 
@@ -254,7 +254,6 @@ fn a_higher_layer_excuses_no_mistake_in_a_structure() {
     #[serde(deny_unknown_fields)]
     struct Strict {
         host: String,
-        #[serde(alias = "max")]
         size: Option<u8>,
     }
     for (mistakes, expected) in [
@@ -262,10 +261,6 @@ fn a_higher_layer_excuses_no_mistake_in_a_structure() {
         (
             json!({"size": "x"}),
             "field.size: expected a whole number from 0 to 255",
-        ),
-        (
-            json!({"size": 1, "max": 2}),
-            "field: the field size is set under several",
         ),
     ] {
         let keys = json!({"field": mistakes, "field/host@node:n1": "b"});
@@ -316,14 +311,14 @@ fn a_flattened_option_does_not_return_to_a_lower_variant() {
         Socket(u16),
     }
     let defaults = json!({"Socket": 2});
-    for (port, expected) in [("80", Some(Net::Tcp { port: 80 })), ("bad", None)] {
-        let config = open::<Flat<Option<Net>>>(&json!({"Tcp/port": port}), &defaults).unwrap();
-        assert_eq!(config.load().all, expected);
-    }
+    let open = |port| open::<Flat<Option<Net>>>(&json!({"Tcp/port": port}), &defaults);
+    assert_eq!(open("80").unwrap().load().all, Some(Net::Tcp { port: 80 }));
+    let error = open("bad").unwrap_err();
+    assert!(error.starts_with("Tcp.port: expected"), "{error}");
 }
 
 #[test]
-fn a_flattened_option_gets_the_highest_variant_or_none() {
+fn a_flattened_option_gets_the_highest_variant_or_is_rejected() {
     #[derive(Debug, PartialEq, Deserialize)]
     #[serde(tag = "kind", content = "value")]
     enum Limit {
@@ -334,15 +329,14 @@ fn a_flattened_option_gets_the_highest_variant_or_none() {
     let config = open::<Flat<Option<Limit>>>(&keys, &json!({})).unwrap();
     assert_eq!(config.load().all, Some(Limit::Off));
 
-    for (region, is_valid) in [(json!(7), true), (json!([]), false)] {
+    let open = |region: Json| {
         let keys = json!({"bucket": "b", "region": region});
-        let config = open::<Flat<Option<Archive>>>(&keys, &json!({"path": "p"})).unwrap();
-        let is_remote = |archive: &Archive| matches!(archive, Archive::Remote { .. });
-        assert_eq!(
-            config.load().all.as_ref().map(is_remote),
-            is_valid.then_some(true)
-        );
-    }
+        open::<Flat<Option<Archive>>>(&keys, &json!({"path": "p"}))
+    };
+    let archive = open(json!(7)).unwrap().load_full();
+    assert!(matches!(archive.all, Some(Archive::Remote { .. })));
+    let error = open(json!([])).unwrap_err();
+    assert!(error.starts_with("region: expected"), "{error}");
 }
 
 #[test]

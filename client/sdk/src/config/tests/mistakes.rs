@@ -1,4 +1,4 @@
-//! No layer hides a mistake in the settings: it is refused, or has the effect that serde gives it in a file.
+//! No layer hides a mistake in the settings.
 
 use rand::{RngExt as _, rngs::StdRng, seq::IteratorRandom as _};
 use schemars::JsonSchema;
@@ -189,11 +189,14 @@ fn with_repetitions(json: &Json, random: &mut StdRng) -> Keys {
     keys
 }
 
-/// Serde turns a flattened option with a mistake into `None`. To refuse it is also right.
+/// Also where serde would turn a flattened option into `None`.
 fn assert_hides_no_mistake(keys: &Keys, defaults: &Json, file: &Json) {
-    if open::<Lenient>(keys, defaults).is_ok() {
-        assert_reads_like_a_file(keys, defaults, file);
-    }
+    let read = open::<Lenient>(keys, defaults).map(|it| it.load());
+    assert!(
+        read.is_err(),
+        "{read:?} from {file} as {:?} over {defaults}",
+        keys.keys()
+    );
 }
 
 fn assert_reads_like_a_file(keys: &Keys, defaults: &Json, file: &Json) {

@@ -12,17 +12,22 @@
 //!
 //! What a type accepts and uses is never changed. Each field is adapted once and by itself, so a map takes linear time.
 //!
-//! Further trials on the adapted settings show what the type does with each value: see [`usage`].
+//! Further trials on the adapted settings show whether the type has lost a stored value ([`unnoticed`]), and what it does with
+//! each value ([`usage`]).
 
 mod aliases;
 mod blame;
 mod complaint;
+mod dropped;
+mod entries;
 mod forms;
+mod lost_variant;
 mod obstacles;
 mod parts;
 mod reader;
 mod refused_secret;
 mod trials;
+mod unnoticed;
 mod untagged;
 mod usage;
 mod variants;
@@ -32,7 +37,10 @@ mod window;
 use std::{
     marker::PhantomData,
     mem,
-    sync::atomic::{AtomicUsize, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
 };
 
 use holdfast_model::setting::{Scalar, Setting};
@@ -63,6 +71,10 @@ pub(super) struct State {
     is_converted: bool,
     /// The number or boolean that its field has read from its text.
     pub(super) parsed: Option<Scalar>,
+    /// Its type is known, and has read its parts as the entries of a map.
+    is_map: bool,
+    /// The type gets `null` instead of its name.
+    is_nameless: bool,
     /// The names of its fields are offered as numbers or booleans.
     has_parsed_names: bool,
     /// A lower layer has it, but the chosen variant does not.
@@ -79,6 +91,8 @@ pub(super) struct State {
     pub(super) is_entry: bool,
     /// The further names under which this field is stored, since its type has aliases.
     pub(super) other_names: Vec<String>,
+    /// The keys with such a name, by their fields, that have given way to its own name in the same layer.
+    pub(super) shadowed: Vec<Arc<str>>,
 }
 
 /// Identifies a node while its position changes.
@@ -137,8 +151,8 @@ fn read_part<'de, T: Deserialize<'de>>(node: &mut Node, in_secret: bool) -> Resu
 
 /// The panic's message may quote a secret.
 fn panicked() -> FieldError {
-    Complaint::Other.note();
-    FieldError::new("the program has panicked while it read this value; correct the value")
+    let message = "the program has panicked while it read this value; correct the value";
+    Complaint::Other.raise(FieldError::new(message))
 }
 
 fn adapt_once(node: &mut Node, attempt: Attempt<'_>) -> Result<(), FieldError> {
@@ -162,12 +176,12 @@ fn adapt_once(node: &mut Node, attempt: Attempt<'_>) -> Result<(), FieldError> {
     node.state.may_feed_secret |= !observed.plain.is_empty();
     node.state.is_hidden = was_hidden;
     node.state.outcome = Some(outcome.clone());
-    outcome.inspect_err(|_| Complaint::Part(node.state.id).note())
+    outcome.map_err(|error| Complaint::Part(node.state.id).raise(error))
 }
 
 /// Ends with an attempt on the adapted settings.
 fn adapt(trials: &mut Trials<'_>) -> Result<(), FieldError> {
-    if trials.run().is_clean() && variants::layered_groups(trials).is_empty() {
+    if trials.run().is_clean() && !trials.has_buffered_parts() {
         return Ok(());
     }
     let failure = loop {
@@ -179,6 +193,7 @@ fn adapt(trials: &mut Trials<'_>) -> Result<(), FieldError> {
     };
     variants::mark_unused(trials);
     refused_secret::check(trials)?;
+    unnoticed::check(trials)?;
     let result = trials.run().result;
     result.map_err(|error| failure.unwrap_or(error))
 }

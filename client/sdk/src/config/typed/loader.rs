@@ -173,12 +173,14 @@ impl<T: DeserializeOwned> ConfigLoader<T> {
             .map_err(|error| environment::name_variable(error, &settings))?;
         catch_panic(|| (self.validator)(&value))??;
         let sources = Sources::of(&settings, &chosen, active_override.map(Arc::as_ref));
-        let (sources, unused) = (sources.fields, sources.unused);
+        let (shadowed_keys, unused) = (sources.shadowed, sources.unused);
+        let sources = sources.fields;
         Ok(Loaded {
             value: Arc::new(value),
             revision: view.revision(),
             secrets: used_secrets,
             plain_secrets: plain_secrets::<T>(&mut settings, &chosen, secrets),
+            shadowed_keys,
             sources,
             unused,
             active_override: active_override.cloned(),

@@ -6,7 +6,7 @@ use std::{
 };
 
 use holdfast_model::setting::Origin;
-use holdfast_proto::{Timestamp, name};
+use holdfast_proto::{Key, Timestamp, name};
 
 use super::{Explanation, deserialize::Node, layers::Chosen};
 use crate::{Layer, Override};
@@ -16,6 +16,8 @@ pub(super) struct Sources<'a> {
     pub(super) fields: BTreeMap<String, Explanation>,
     /// Those that lower layers have for another variant.
     pub(super) unused: BTreeSet<String>,
+    /// The keys that give way to another name of their field in the same layer.
+    pub(super) shadowed: BTreeSet<Key>,
     chosen: &'a BTreeMap<String, Chosen>,
     active_override: Option<&'a Override>,
 }
@@ -30,6 +32,7 @@ impl<'a> Sources<'a> {
         let mut sources = Self {
             fields: BTreeMap::new(),
             unused: BTreeSet::new(),
+            shadowed: BTreeSet::new(),
             chosen,
             active_override,
         };
@@ -41,6 +44,9 @@ impl<'a> Sources<'a> {
         for node in group.content.parts() {
             let field = format!("{above}{}", name::encode_if_needed(&node.name));
             let is_unused = is_unused || node.state.is_unused;
+            let shadowed = node.state.shadowed.iter();
+            let shadowed = shadowed.map(|field| self.chosen[&**field].entry.key.clone());
+            self.shadowed.extend(shadowed);
             let has_fields = node.content.is_group() && !node.content.parts().is_empty();
             if has_fields {
                 self.add_fields(&format!("{field}/"), node, is_unused);
@@ -60,6 +66,10 @@ impl<'a> Sources<'a> {
             };
             if is_unused {
                 self.unused.insert(field.clone());
+            }
+            for other in &node.state.other_names {
+                let other = format!("{above}{}", name::encode_if_needed(other));
+                self.fields.insert(other, explanation.clone());
             }
             self.fields.insert(field, explanation);
         }

@@ -1,68 +1,87 @@
-//! Merges the layers that have one field under different names.
+//! Merges the values that one field has under different names. The higher layer wins, and within a layer the field's own name.
 
-use holdfast_model::setting::Origin;
+use std::sync::Arc;
+
+use holdfast_model::setting::{Clash, Origin};
 
 use super::{
     Id, Node, State,
-    trials::{Path, Trials, is_layered, upwards},
+    complaint::Complaint,
+    trials::{Path, Trials, may_be_structure, upwards},
 };
 
+/// Two parts of a group that are one field, in their order.
+pub(super) struct Pair {
+    ids: [Id; 2],
+    /// Which of them has the field's own name. `None`: both have an alias.
+    own: Option<Id>,
+}
+
 /// Finds the two names of a duplicate field, in a group at or above `last`.
-pub(super) fn of_duplicate(trials: &mut Trials<'_>, last: &Path) -> Option<[Id; 2]> {
+pub(super) fn of_duplicate(trials: &mut Trials<'_>, last: &Path) -> Option<Pair> {
     upwards(last).find_map(|group| {
-        if !is_layered(trials.node(group)) {
+        if !may_be_structure(trials.node(group)) {
             return None;
         }
-        let pair = duplicates(trials, group)?;
+        let (positions, own_names) = duplicates(trials, group)?;
         let fields = trials.parts(group);
-        // Within one layer, two names stay an error.
-        let [first, second] = pair.map(|position| &fields[position]);
-        (first.rank != second.rank).then_some([first.state.id, second.state.id])
+        Pair::of(positions.map(|position| &fields[position]), &own_names)
     })
 }
 
 /// A group that lacks a field fails before its type sees the second name. So each neighbour is tried as its other half.
-pub(super) fn of_incomplete(trials: &mut Trials<'_>, last: &Path) -> Option<[Id; 2]> {
+pub(super) fn of_incomplete(trials: &mut Trials<'_>, last: &Path) -> Option<Pair> {
     for path in upwards(last) {
         let (&own, group) = path.split_last()?;
-        if !is_layered(trials.node(group)) || !has_absent_field(trials.node(path)) {
+        if !may_be_structure(trials.node(group)) || !has_absent_field(trials.node(path)) {
             continue;
         }
-        for other in 0..trials.parts(group).len() {
+        for other in (0..trials.parts(group).len()).filter(|other| *other != own) {
             let pair = [own.min(other), own.max(other)];
             let halves = pair.map(|position| trials.parts(group)[position].clone());
-            let ids = halves.each_ref().map(|half| half.state.id);
-            if halves[0].rank == halves[1].rank {
+            if !halves.iter().all(|half| half.content.is_group()) {
                 continue;
             }
+            let ids = halves.each_ref().map(|half| half.state.id);
             let found = trials.tentatively(group, |trials| {
                 let fields = trials.parts(group);
-                let whole = merged(halves).named(&fields[own].name);
+                let whole = merged(halves.clone(), None).named(&fields[own].name);
                 let neighbour = fields[other].clone();
                 // Both come first, so that no other complaint precedes theirs.
                 fields.retain(|field| !ids.contains(&field.state.id));
                 fields.splice(..0, [whole, neighbour]);
                 duplicates(trials, group)
             });
-            if found == Some([0, 1]) {
-                return Some(ids);
+            if let Some(([0, 1], own_names)) = found {
+                return Pair::of(halves.each_ref(), &own_names);
             }
         }
     }
     None
 }
 
-/// Replaces two fields of a group, in their order, by one.
-pub(super) fn merge(trials: &mut Trials<'_>, pair: [Id; 2]) {
-    let [first, mut group] = pair.map(|id| trials.find(id).expect("both were just found"));
+/// Replaces two fields of a group by one.
+pub(super) fn merge(trials: &mut Trials<'_>, Pair { ids, own }: Pair) {
+    let [first, mut group] = ids.map(|id| trials.find(id).expect("both were just found"));
     let position = group.pop().expect("a field is in a group");
     let second = trials.parts(&group).remove(position);
     let first = trials.node(&first);
-    *first = merged([first.clone(), second]);
+    *first = merged([first.clone(), second], own);
 }
 
-/// The positions of the two fields that cause a complaint about a duplicate.
-fn duplicates(trials: &mut Trials<'_>, group: &Path) -> Option<[usize; 2]> {
+impl Pair {
+    /// `None`: nothing decides between two aliases in one layer.
+    fn of(halves: [&Node; 2], own_names: &[&str]) -> Option<Self> {
+        let own = halves.iter().find(|it| own_names.contains(&&*it.name));
+        (own.is_some() || halves[0].rank != halves[1].rank).then(|| Self {
+            ids: halves.map(|half| half.state.id),
+            own: own.map(|half| half.state.id),
+        })
+    }
+}
+
+/// The positions of the two fields that cause a complaint about a duplicate, and the own names of all duplicate fields.
+fn duplicates(trials: &mut Trials<'_>, group: &Path) -> Option<([usize; 2], Vec<&'static str>)> {
     let run = trials.run();
     if !run.has_duplicate() {
         return None;
@@ -71,16 +90,84 @@ fn duplicates(trials: &mut Trials<'_>, group: &Path) -> Option<[usize; 2]> {
     let positions = (0..trials.parts(group).len()).filter(|&position| {
         trials.run_without(group, position) != run && trials.run_repeating(group, position) == run
     });
-    positions.collect::<Vec<_>>().try_into().ok()
+    let positions = positions.collect::<Vec<_>>().try_into().ok()?;
+    let own_names = run.complaints.iter().filter_map(|it| match it {
+        Complaint::Duplicate(name) => Some(*name),
+        _ => None,
+    });
+    Some((positions, own_names.collect()))
 }
 
-/// Has the name of the lower layer, because `explain` already knows the name of the key that applies.
-fn merged(mut halves: [Node; 2]) -> Node {
-    halves.sort_by_key(|half| half.rank);
-    let name = halves[0].name.clone();
-    let mut node = Node::merge(halves.into(), &mut Vec::new()).named(name);
+/// Has the field's own name, or else that of the lower layer.
+fn merged(mut halves: [Node; 2], own: Option<Id>) -> Node {
+    // Among equal ranks, the last one wins.
+    halves.sort_by_key(|half| (Some(half.state.id) == own, usize::MAX - half.rank));
+    let [other, named] = &mut halves;
+    let name = named.name.clone();
+    let mut notes = vec![Note {
+        field: Vec::new(),
+        other_names: vec![other.name.clone()],
+        shadowed: Vec::new(),
+    }];
+    Note::collect(other, &[], &mut notes);
+    Note::collect(named, &[], &mut notes);
+
+    // A group has the rank of its highest field, which must not decide between its other fields.
+    let is_stored_group = |half: &Node| matches!(half.origin, Origin::Path(_));
+    let origin = (other.rank > named.rank).then(|| other.origin.clone());
+    if is_stored_group(other) && is_stored_group(named) {
+        named.rank = named.rank.max(other.rank);
+    }
+    let mut clashes = Vec::new();
+    let mut node = Node::merge(halves.into(), &mut clashes).named(name);
+    if let Some(origin) = origin {
+        node.origin = origin;
+    }
     reset(&mut node);
+    let losers = clashes.into_iter().map(|clash| {
+        let (Clash::Below(loser, _) | Clash::Spelling(loser, _)) = clash;
+        loser
+    });
+    node.state.shadowed.extend(losers);
+    notes.into_iter().for_each(|note| note.restore(&mut node));
     node
+}
+
+/// What a merge has noted about a field. It must outlast the merge of a group above it.
+struct Note {
+    field: Vec<String>,
+    other_names: Vec<String>,
+    shadowed: Vec<Arc<str>>,
+}
+
+impl Note {
+    fn collect(node: &Node, field: &[String], notes: &mut Vec<Self>) {
+        if !node.state.other_names.is_empty() {
+            notes.push(Self {
+                field: field.to_vec(),
+                other_names: node.state.other_names.clone(),
+                shadowed: node.state.shadowed.clone(),
+            });
+        }
+        for part in node.content.parts() {
+            Self::collect(
+                part,
+                &[field, std::slice::from_ref(&part.name)].concat(),
+                notes,
+            );
+        }
+    }
+
+    fn restore(self, root: &mut Node) {
+        let node = self.field.iter().try_fold(root, |node, name| {
+            let parts = node.content.parts_mut()?;
+            parts.iter_mut().find(|part| part.name == *name)
+        });
+        if let Some(node) = node {
+            node.state.other_names.extend(self.other_names);
+            node.state.shadowed.extend(self.shadowed);
+        }
+    }
 }
 
 fn reset(node: &mut Node) {

@@ -29,8 +29,7 @@ pub(super) fn locate(trials: &mut Trials<'_>, last: &Path, run: &Run) -> Option<
         Origin::Absent => FieldError::missing(),
         _ => error.with_found(kind_of(node)),
     };
-    let fields = upwards(&path).take(path.len());
-    Some(error.at(fields.map(|it| trials.node(it).name.clone()).collect()))
+    Some(error.at(trials.names(&path)))
 }
 
 /// The innermost node at or above `last` that the type has not accepted.
@@ -58,7 +57,7 @@ pub(super) fn refused_name(trials: &mut Trials<'_>, last: &Path, run: &Run) -> O
     })
 }
 
-fn kind_of(node: &Node) -> &'static str {
+pub(super) fn kind_of(node: &Node) -> &'static str {
     match node.content {
         Content::Scalar(Scalar::Null) => "no value",
         Content::Scalar(Scalar::Boolean(_)) => "true or false",

@@ -26,18 +26,24 @@ pub(super) enum Complaint {
 }
 
 /// How an attempt went.
-#[derive(PartialEq)]
 pub(super) struct Run {
     pub(super) result: Result<(), FieldError>,
     pub(super) complaints: Vec<Complaint>,
+    /// The error of each complaint.
+    pub(super) errors: Vec<FieldError>,
 }
 
 impl Run {
     pub(super) fn of(attempt: impl FnOnce() -> Result<(), FieldError>) -> Self {
-        let outer = COMPLAINTS.replace(Some(Vec::new()));
+        let outer = RAISED.replace(Some(Vec::new()));
         let result = attempt();
-        let complaints = COMPLAINTS.replace(outer).unwrap_or_default();
-        Self { result, complaints }
+        let raised = RAISED.replace(outer).unwrap_or_default();
+        let (complaints, errors) = raised.into_iter().unzip();
+        Self {
+            result,
+            complaints,
+            errors,
+        }
     }
 
     pub(super) fn is_clean(&self) -> bool {
@@ -59,13 +65,22 @@ impl Run {
     }
 }
 
+/// The wording of a discarded error does not count.
+impl PartialEq for Run {
+    fn eq(&self, other: &Self) -> bool {
+        self.result == other.result && self.complaints == other.complaints
+    }
+}
+
 impl Complaint {
-    pub(super) fn note(self) {
-        COMPLAINTS.with_borrow_mut(|complaints| {
-            if let Some(complaints) = complaints {
-                complaints.push(self);
+    /// Adds it to the present attempt, and returns its error.
+    pub(super) fn raise(self, error: FieldError) -> FieldError {
+        RAISED.with_borrow_mut(|raised| {
+            if let Some(raised) = raised {
+                raised.push((self, error.clone()));
             }
         });
+        error
     }
 
     fn about(found: Unexpected<'_>) -> Self {
@@ -98,30 +113,24 @@ fn hidden(lossy_text: &str) -> Option<Id> {
 /// Serde's default messages quote the value. These do not.
 impl de::Error for FieldError {
     fn custom<T: fmt::Display>(message: T) -> Self {
-        Complaint::Other.note();
-        Self::custom_error(message.to_string())
+        Complaint::Other.raise(Self::custom_error(message.to_string()))
     }
 
     fn invalid_type(found: Unexpected<'_>, expected: &dyn Expected) -> Self {
-        Complaint::about(found).note();
-        match found {
+        Complaint::about(found).raise(match found {
             // Only the references to secrets are newtypes.
             Unexpected::NewtypeStruct => Self::secret_for_plain_field(),
             _ => Self::expecting(expected),
-        }
+        })
     }
 
     fn invalid_value(found: Unexpected<'_>, expected: &dyn Expected) -> Self {
         match found {
             // Bytes for a text, or several variants for an enum.
             Unexpected::Bytes(_) | Unexpected::Map => {
-                Complaint::about(found).note();
-                Self::expecting(expected)
+                Complaint::about(found).raise(Self::expecting(expected))
             }
-            _ => {
-                Complaint::WrongValue.note();
-                Self::expecting(expected).with_found("another value")
-            }
+            _ => Complaint::WrongValue.raise(Self::expecting(expected).with_found("another value")),
         }
     }
 
@@ -132,33 +141,29 @@ impl de::Error for FieldError {
 
     fn unknown_variant(found: &str, expected: &'static [&'static str]) -> Self {
         let complaint = hidden(found).map_or(Complaint::WrongValue, Complaint::Hidden);
-        complaint.note();
         let known = expected.join(", ");
-        Self::new(format!("it is not one of the allowed values ({known})"))
+        let message = format!("it is not one of the allowed values ({known})");
+        complaint.raise(Self::new(message))
     }
 
     fn unknown_field(field: &str, expected: &'static [&'static str]) -> Self {
-        Complaint::Unknown(field.to_owned()).note();
         let known = expected.join(", ");
-        Self::new(format!(
-            "there is no field {field}; the known fields are {known}"
-        ))
+        let message = format!("there is no field {field}; the known fields are {known}");
+        Complaint::Unknown(field.to_owned()).raise(Self::new(message))
     }
 
     fn missing_field(field: &'static str) -> Self {
-        Complaint::Missing(field).note();
-        Self::missing().below(field)
+        Complaint::Missing(field).raise(Self::missing().below(field))
     }
 
     fn duplicate_field(field: &'static str) -> Self {
-        Complaint::Duplicate(field).note();
-        Self::new(format!(
+        Complaint::Duplicate(field).raise(Self::new(format!(
             "the field {field} is set under several of its names; keep one of them"
-        ))
+        )))
     }
 }
 
 thread_local! {
     /// Serde passes no state through its buffer.
-    static COMPLAINTS: RefCell<Option<Vec<Complaint>>> = const { RefCell::new(None) };
+    static RAISED: RefCell<Option<Vec<(Complaint, FieldError)>>> = const { RefCell::new(None) };
 }

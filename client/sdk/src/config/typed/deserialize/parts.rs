@@ -16,6 +16,8 @@ use super::{FieldError, Node, read_part, reader::Reader};
 pub(super) struct Parts<'n> {
     rest: slice::IterMut<'n, Node>,
     has_parsed_names: bool,
+    /// The note of the node whose parts these are.
+    is_map: &'n mut bool,
     is_sorted: bool,
     in_secret: bool,
 }
@@ -26,6 +28,7 @@ impl<'n> Parts<'n> {
         Self {
             rest: parts.map(|parts| parts.iter_mut()).unwrap_or_default(),
             has_parsed_names: node.state.has_parsed_names,
+            is_map: &mut node.state.is_map,
             is_sorted: false,
             in_secret,
         }
@@ -43,9 +46,13 @@ impl<'n> Parts<'n> {
 
     /// The name of the next part as a value, because names can be newtypes, enums or numbers.
     fn next_name(&self) -> Option<Node> {
-        let text = &self.rest.as_slice().first()?.name;
-        let parsed = self.has_parsed_names.then(|| Scalar::parse(text)).flatten();
+        let part = self.rest.as_slice().first()?;
         let mut name = Node::absent("");
+        if part.state.is_nameless {
+            return Some(name);
+        }
+        let text = &part.name;
+        let parsed = self.has_parsed_names.then(|| Scalar::parse(text)).flatten();
         name.content = parsed.unwrap_or_else(|| Scalar::Text(text.clone())).into();
         Some(name)
     }
@@ -88,6 +95,7 @@ impl<'de> MapAccess<'de> for Parts<'_> {
     fn next_entry<K: Deserialize<'de>, V: Deserialize<'de>>(
         &mut self,
     ) -> Result<Option<(K, V)>, FieldError> {
+        *self.is_map = true;
         // Several names can be the same address or variant. A map keeps the last, so the highest layer must come last.
         if !mem::replace(&mut self.is_sorted, true) && type_name::<K>() != type_name::<String>() {
             let entries = mem::take(&mut self.rest).into_slice();

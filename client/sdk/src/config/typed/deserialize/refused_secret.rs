@@ -6,10 +6,7 @@
 use holdfast_model::setting::Content;
 use holdfast_seal::field::observing;
 
-use super::{
-    FieldError,
-    trials::{Trials, upwards},
-};
+use super::{FieldError, trials::Trials};
 
 /// Fails for the first such secret that no other field has accepted.
 pub(super) fn check(trials: &mut Trials<'_>) -> Result<(), FieldError> {
@@ -31,8 +28,7 @@ pub(super) fn check(trials: &mut Trials<'_>) -> Result<(), FieldError> {
             }
             _ => FieldError::secret_for_plain_field(),
         };
-        let fields = upwards(&path).take(path.len());
-        return Err(error.at(fields.map(|it| trials.node(it).name.clone()).collect()));
+        return Err(error.at(trials.names(&path)));
     }
     Ok(())
 }

@@ -126,6 +126,24 @@ impl<'a> Trials<'a> {
         self.parts(group).iter().map(|it| it.state.id).collect()
     }
 
+    /// The position of a part in its group.
+    pub(super) fn position(&mut self, group: &Path, part: Id) -> usize {
+        let position = self.parts(group).iter().position(|it| it.state.id == part);
+        position.expect("the part is in this group")
+    }
+
+    /// The names that lead to a node, innermost first.
+    pub(super) fn names(&mut self, path: &Path) -> Vec<String> {
+        let fields = upwards(path).take(path.len());
+        fields.map(|it| self.node(it).name.clone()).collect()
+    }
+
+    /// Whether the root has parts that do not adapt themselves.
+    pub(super) fn has_buffered_parts(&self) -> bool {
+        let mut parts = self.root.content.parts().iter();
+        parts.any(|part| part.state.is_buffered)
+    }
+
     /// Returns a part to its place in an earlier order, which chooses the variants of flattened enums. Returns its position.
     pub(super) fn put_back(&mut self, group: &Path, part: Node, order: &[Id]) -> usize {
         let place = |part: &Node| order.iter().position(|id| *id == part.state.id);
@@ -155,8 +173,13 @@ pub(super) fn upwards(path: &Path) -> impl DoubleEndedIterator<Item = &Path> {
 
 /// Whether the fields of a group come from several layers, and are few enough to be those of a structure.
 pub(super) fn is_layered(node: &Node) -> bool {
-    let fields = node.content.parts();
-    fields.len() <= MAX_FIELDS && fields.iter().any(|field| is_below(field, node.rank))
+    let mut fields = node.content.parts().iter();
+    may_be_structure(node) && fields.any(|field| is_below(field, node.rank))
+}
+
+/// `false`: it is a map or a list.
+pub(super) fn may_be_structure(node: &Node) -> bool {
+    node.content.is_group() && !node.state.is_map && node.content.parts().len() <= MAX_FIELDS
 }
 
 /// Whether only layers below this rank have a node.

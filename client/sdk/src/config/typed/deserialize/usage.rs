@@ -3,6 +3,8 @@
 //! Each value is offered once more, as a reference to a secret. Only a [`Secret`](crate::Secret) resolves that, and any other
 //! field complains of it. So the attempt shows which field the value has reached, also through serde's buffer.
 
+use std::convert::Infallible;
+
 use holdfast_model::{
     secret,
     setting::{Content, Scalar},
@@ -12,7 +14,8 @@ use holdfast_seal::field::{Observed, lend, observing};
 
 use super::{
     Id, Node,
-    complaint::Run,
+    complaint::{Complaint, Run},
+    entries::Entries,
     trials::{Path, Trials},
 };
 use crate::config::values::leaf_value;
@@ -56,7 +59,19 @@ pub(super) fn find(trials: &mut Trials<'_>, inquiry: Inquiry) {
     };
     let is_valid = survey.stored.is_valid();
     let plain_secrets = survey.stored.observed.plain.len();
-    survey.visit(trials, &[], false);
+    let mut entries = Entries::default();
+    if trials.has_buffered_parts() {
+        entries.set_aside(trials, &[]);
+        survey.stored = Attempt::of(|| trials.run());
+    }
+    survey.visit(&mut entries, trials, &[], false);
+    let root = trials.node(&[]);
+    entries.put_back(root);
+    if root.state.is_map {
+        for entry in root.content.parts_mut().into_iter().flatten() {
+            entry.state.is_entry = true;
+        }
+    }
     // A type that passes values through a buffer of its own hides where its secrets come from.
     if is_valid && survey.explained < plain_secrets {
         trials.node(&[]).state.usage = Usage::Unknown;
@@ -77,56 +92,74 @@ struct Attempt {
 }
 
 impl Survey {
-    fn visit(&mut self, trials: &mut Trials<'_>, at: &Path, in_list: bool) {
+    fn visit(&mut self, entries: &mut Entries, trials: &mut Trials<'_>, at: &Path, in_list: bool) {
         let needs_trial = self.inquiry == Inquiry::All && !in_list;
         let usage = if needs_trial || self.stored.may_contain(trials.node(at)) {
             self.usage(trials, at)
         } else {
             Usage::Plain
         };
+        if self.inquiry == Inquiry::All && usage != Usage::Ignored && is_entry(trials, at) {
+            trials.node(at).state.is_entry = true;
+        }
         let node = trials.node(at);
         (node.state.usage, node.state.inquiry) = (usage, None);
-        if !matches!(usage, Usage::Plain | Usage::Discarded) {
+        let has_parts = node.content.parts_mut().is_some();
+        if !has_parts || !matches!(usage, Usage::Plain | Usage::Discarded) {
             return;
         }
         let in_list = in_list || !node.content.is_group();
         if self.stored.is_valid() {
             for position in 0..node.content.parts().len() {
-                self.visit_part(trials, &[at, &[position]].concat(), in_list);
+                self.visit_part(entries, trials, &[at, &[position]].concat(), in_list);
             }
         } else {
-            let parts = node.content.parts().iter();
-            for part in Vec::from_iter(parts.map(|part| part.state.id)) {
-                self.visit_before_error(trials, at, part, in_list);
+            for part in trials.ids(at) {
+                self.visit_anew(entries, trials, at, part, in_list);
             }
         }
+        let Ok(()) = entries.visit_each(trials, at, |entries, trials, entry| {
+            self.visit_anew(entries, trials, at, entry, in_list);
+            Ok::<_, Infallible>(())
+        });
     }
 
     /// A part that is adapted by itself has already answered.
-    fn visit_part(&mut self, trials: &mut Trials<'_>, at: &Path, in_list: bool) {
+    fn visit_part(
+        &mut self,
+        entries: &mut Entries,
+        trials: &mut Trials<'_>,
+        at: &Path,
+        in_list: bool,
+    ) {
         if trials.node(at).state.inquiry.is_some() {
-            self.visit(trials, at, in_list);
+            self.visit(entries, trials, at, in_list);
         }
     }
 
-    /// Moves a field to the front of its group, so that the type reads it before the one that it refuses.
-    fn visit_before_error(&mut self, trials: &mut Trials<'_>, at: &Path, part: Id, in_list: bool) {
-        let position = |trials: &mut Trials<'_>| {
-            let mut parts = trials.parts(at).iter();
-            parts.position(|it| it.state.id == part).unwrap_or_default()
-        };
-        let before = position(trials);
-        if trials.parts(at)[before].state.inquiry.is_none() {
+    /// Visits a part with an attempt of its own, because it was set aside or may lie behind an error.
+    fn visit_anew(
+        &mut self,
+        entries: &mut Entries,
+        trials: &mut Trials<'_>,
+        group: &Path,
+        part: Id,
+        in_list: bool,
+    ) {
+        let position = trials.position(group, part);
+        if trials.parts(group)[position].state.inquiry.is_none() {
             return;
         }
-        if trials.node(at).content.is_group() {
-            trials.parts(at)[..=before].rotate_right(1);
+        // In front, the type reads a field before the one that it refuses.
+        if !self.stored.is_valid() && trials.node(group).content.is_group() {
+            trials.parts(group)[..=position].rotate_right(1);
         }
         let stored = Attempt::of(|| trials.run());
         let mut survey = Self { stored, ..*self };
         // A map may have sorted its entries.
-        let path = [at, &[position(trials)]].concat();
-        survey.visit_part(trials, &path, in_list);
+        let at = [group, &[trials.position(group, part)]].concat();
+        survey.visit_part(entries, trials, &at, in_list);
+        self.explained = survey.explained;
     }
 
     fn usage(&mut self, trials: &mut Trials<'_>, at: &Path) -> Usage {
@@ -221,6 +254,30 @@ impl Attempt {
             (false, _) if probe.ends_like(self) => Usage::Discarded,
             (false, _) => Usage::Plain,
         }
+    }
+}
+
+/// Whether a buffered node is an entry of a map. Unlike a structure, a map reads a second part of the same name.
+fn is_entry(trials: &mut Trials<'_>, at: &Path) -> bool {
+    let Some((&position, group)) = at.split_last() else {
+        return false;
+    };
+    if !trials.node(group).content.is_group() {
+        return false;
+    }
+    let is_read = |run: &Run| {
+        let mut complaints = run.complaints.iter();
+        complaints.any(|complaint| matches!(complaint, Complaint::Hidden(_)))
+    };
+    let repeated = trials.run_repeating(group, position);
+    if repeated.has_duplicate() {
+        return false;
+    }
+    // An invalid value ends the attempt before its repetition. But a map also reads a name that no structure has.
+    is_read(&repeated) || {
+        let mut other = Node::absent(PROBE);
+        other.state.is_hidden = true;
+        is_read(&trials.run_with(group, position, other))
     }
 }
 

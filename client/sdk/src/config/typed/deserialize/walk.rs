@@ -9,6 +9,7 @@ use super::{
     FieldError, Id, Node, aliases,
     blame::{locate, refused_name},
     complaint::{Complaint, Run},
+    entries::Entries,
     forms,
     trials::{Path, Trials},
     variants,
@@ -25,6 +26,7 @@ pub(super) fn run(trials: &mut Trials<'_>) -> Walked {
     if trials.run().is_clean() {
         return Walked::Unchanged(None);
     }
+    let mut entries = Entries::of_adapted_parts(trials);
     let root = trials.node(&[]);
     let mut walk = Walk {
         last: root.state.id,
@@ -39,6 +41,7 @@ pub(super) fn run(trials: &mut Trials<'_>) -> Walked {
         }
     };
     walk.reveal_all(trials.node(&[]));
+    entries.put_back(trials.node(&[]));
     match end {
         End::Aliases(pair) => aliases::merge(trials, pair),
         End::Done(_) if walk.has_adapted => {}
@@ -68,7 +71,7 @@ struct Walk {
 }
 
 enum End {
-    Aliases([Id; 2]),
+    Aliases(aliases::Pair),
     Done(Option<FieldError>),
 }
 

@@ -63,4 +63,4 @@ impl Window {
 }
 
 /// The longest tuple or array that serde supports.
-const MAX_TUPLE_LENGTH: usize = 32;
+pub(super) const MAX_TUPLE_LENGTH: usize = 32;
