@@ -100,7 +100,7 @@ async fn a_list_becomes_one_secret_with_its_first_secret_and_stays_one() {
     let without_secret = json!([{"token": null}]);
     let first = edit(&config, |it| it["hooks"] = without_secret);
     let first = Revision::new(first.await.unwrap().revision).unwrap();
-    assert!(!entry().await.is_secret());
+    assert!(!entry().await.entry.is_secret());
 
     let with_secret = edit(&config, |it| it["hooks"][0]["token"] = json!(4711));
     with_secret.await.unwrap();
@@ -109,10 +109,10 @@ async fn a_list_becomes_one_secret_with_its_first_secret_and_stays_one() {
     assert_eq!(secret::to_value(&revealed.secret), Some(bare));
 
     edit(&config, |it| hooks(it).clear()).await.unwrap();
-    assert!(entry().await.is_secret() && config.load().hooks.is_empty());
+    assert!(entry().await.entry.is_secret() && config.load().hooks.is_empty());
     let form = config.form().await.unwrap();
     config.undo(&form, first, "").await.unwrap();
-    assert!(entry().await.is_secret() && config.load().hooks.len() == 1);
+    assert!(entry().await.entry.is_secret() && config.load().hooks.len() == 1);
 }
 
 #[tokio::test]
