@@ -81,7 +81,7 @@ fn flattened_and_tagged_types_read_secrets_and_numbers_from_text() {
     store.put_secret("a/pin", "hunter3");
     let error = format!("{:?}", config.status().rejected.unwrap());
     assert!(
-        error.contains("u32") && !error.contains("hunter3"),
+        error.contains("write pin again") && !error.contains("hunter3"),
         "{error}"
     );
 }
