@@ -6,10 +6,12 @@
 #[path = "../../../../client/sdk/src/config/tests/family.rs"]
 mod family;
 
+mod clearing;
 mod cluster;
 mod derives;
 mod environment;
 mod errors;
+mod encryption;
 mod forms;
 mod laws;
 mod layers;

@@ -21,6 +21,7 @@ mod report;
 mod schemas;
 mod secrets;
 mod services;
+mod settings;
 mod simulation;
 mod stalls;
 mod throughput;
@@ -81,6 +82,8 @@ enum Bench {
     Elections,
     /// Watches, mirrors and typed configurations.
     Clients,
+    /// How starts, updates, forms and saves of typed settings grow with their size.
+    Settings,
     /// Memory of kvagent and the time that kvctl takes.
     Programs,
     /// Import and export.
@@ -159,6 +162,9 @@ async fn measure(arguments: Arguments) -> anyhow::Result<()> {
         watching::measure(rounds * 10).await?;
         mirror::measure().await?;
         config::measure(rounds * 10).await?;
+    }
+    if wants(Bench::Settings) {
+        settings::measure().await?;
     }
     if wants(Bench::Programs) {
         report::title("Programs");

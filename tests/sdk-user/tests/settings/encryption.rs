@@ -1,0 +1,121 @@
+//! A save encrypts the plain values of `Secret` fields, unless that would cut off a reader.
+
+#![allow(dead_code, reason = "most fields only have to be read by serde")]
+
+use std::time::Duration;
+
+use holdfast_client::{Config, Secret, Value};
+use serde::Deserialize;
+use serde_json::json;
+
+use crate::{Cluster, TIMEOUT, edit, open, store_with};
+
+#[derive(Deserialize)]
+struct App<S = Secret<String>> {
+    minutes: Option<u32>,
+    licence: Option<S>,
+    login: Option<Login<S>>,
+}
+
+#[derive(Deserialize)]
+struct Login<S> {
+    user: String,
+    password: S,
+}
+
+fn plain_secrets<T>(config: &Config<T>) -> Vec<String> {
+    let keys = config.status().plain_secrets;
+    keys.iter().map(ToString::to_string).collect()
+}
+
+#[tokio::test]
+async fn the_next_save_encrypts_keys_documents_and_lists_with_their_values() {
+    #[derive(Deserialize)]
+    struct All {
+        key: Secret,
+        login: Login<Secret<String>>,
+        whole: Secret<Login<String>>,
+        list: Vec<Login<Secret<String>>>,
+    }
+    let login = json!({"user": "ann", "password": "hunter2"});
+    let store = store_with(
+        json!({"login": login, "list": [login], "whole/user": "ann", "whole/password": "hunter2"}),
+    );
+    let before = store.put("key", Value::Bytes(vec![0, 255].into()));
+    let config = open::<All>(&store);
+    assert_eq!(plain_secrets(&config).len(), 5);
+
+    let saved = edit(&config, |_| {}).await.unwrap();
+    assert_eq!(
+        (saved.revision, plain_secrets(&config)),
+        (before + 1, vec![])
+    );
+    let all = config.load_full();
+    assert_eq!(all.key.expose(), &[0, 255]);
+    assert_eq!(all.login.password.expose(), "hunter2");
+    assert_eq!(all.whole.expose().password, "hunter2");
+    assert_eq!(all.list[0].password.expose(), "hunter2");
+    assert_eq!(edit(&config, |_| {}).await.unwrap(), saved);
+}
+
+#[tokio::test]
+async fn a_value_stays_plain_for_a_config_that_does_not_reveal() {
+    let store = store_with(json!({"licence": "L", "login": {"user": "ann", "password": "p"}}));
+    let config = store.config::<App>("").open_blocking().unwrap();
+    let saved = edit(&config, |it| it["login"]["user"] = json!("bob"));
+    saved.await.unwrap();
+    assert_eq!(config.load().login.as_ref().unwrap().user, "bob");
+    assert_eq!(plain_secrets(&config), ["licence", "login"]);
+}
+
+#[tokio::test]
+async fn a_value_that_another_variant_makes_a_secret_is_encrypted_at_once() {
+    #[derive(Deserialize)]
+    #[serde(tag = "kind", content = "value")]
+    enum Access {
+        Name(String),
+        Token(Secret<String>),
+    }
+    let cluster = Cluster::start().await;
+    let config = json!({"kind": "Name", "value": "hunter2"});
+    cluster.client.put_config("app/", &config).await.unwrap();
+    let config = cluster.open::<Access>("app/").await;
+    let other = cluster.client.config::<Access>("app/").instance("other");
+    let _other = other.reveal("test").open().await.unwrap();
+    await_report(&cluster, "other").await;
+    edit(&config, |it| it["kind"] = json!("Token"))
+        .await
+        .unwrap();
+    assert_eq!(plain_secrets(&config), [""; 0]);
+}
+
+#[tokio::test]
+async fn an_unchanged_value_stays_plain_while_an_older_version_reads_it() {
+    let cluster = Cluster::start().await;
+    let client = &cluster.client;
+    client.put("app/licence", "L").await.unwrap();
+    let login = Value::Json(json!({"user": "ann", "password": "p"}).to_string());
+    client.put("app/login", login).await.unwrap();
+    let old = client.config::<App<String>>("app/").instance("old");
+    let old = old.open().await.unwrap();
+    await_report(&cluster, "old").await;
+
+    let new = cluster.open::<App>("app/").await;
+    let saved = edit(&new, |it| it["login"]["user"] = json!("bob")).await;
+    assert!(old.wait_for(saved.unwrap().revision, TIMEOUT).await);
+    assert_eq!(old.load().login.as_ref().unwrap().user, "bob");
+    assert_eq!(plain_secrets(&new), ["app/licence", "app/login"]);
+}
+
+async fn await_report(cluster: &Cluster, instance: &str) {
+    let reported = tokio::time::timeout(TIMEOUT, async {
+        loop {
+            let fleet = cluster.client.fleet().list("app/").await.unwrap();
+            if fleet.entries.iter().any(|it| it.instance == instance) {
+                return;
+            }
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    });
+    reported.await.unwrap();
+}
