@@ -89,12 +89,23 @@ async fn a_field_is_cleared_within_the_document_of_its_layer() {
     }
     let store =
         store_with(json!({"mail": {"minutes": 1}, "mail@node:n1": {"minutes": 2, "newer": 3}}));
-    let config = at::<App>(&store, "n1");
-    edit(&config, |it| it["mail"] = json!({})).await.unwrap();
+    let builder = store.config::<App>("").node("n1");
+    let builder = builder.defaults(json!({"mail": {"minutes": 9}}));
+    let config = builder.open_blocking().unwrap();
+    // The node's document replaces the whole document of the cluster.
+    for (mail, expected) in [
+        (json!({}), Some(9)),
+        (json!({}), Some(9)),
+        (json!({"minutes": null}), None),
+    ] {
+        edit(&config, |it| it["mail"] = mail).await.unwrap();
+        assert_eq!(config.load().mail.minutes, expected);
+    }
     assert_eq!(
         seen_at(&store, "n1"),
-        json!({"mail": {"minutes": 1, "newer": 3}})
+        json!({"mail": {"minutes": null, "newer": 3}})
     );
+    assert_eq!(seen_at(&store, "n2"), json!({"mail": {"minutes": 1}}));
 }
 
 #[tokio::test]

@@ -7,6 +7,7 @@ use std::time::Duration;
 use holdfast_client::{Config, Secret, Value};
 use serde::Deserialize;
 use serde_json::json;
+use zeroize::Zeroize;
 
 use crate::{Cluster, TIMEOUT, edit, open, store_with};
 
@@ -21,6 +22,12 @@ struct App<S = Secret<String>> {
 struct Login<S> {
     user: String,
     password: S,
+}
+
+impl Zeroize for Login<String> {
+    fn zeroize(&mut self) {
+        self.password.zeroize();
+    }
 }
 
 fn plain_secrets<T>(config: &Config<T>) -> Vec<String> {

@@ -120,6 +120,10 @@ impl<'a> Draft<'a> {
             } else if let Some(group) = groups.find(|it| self.secrets.contains(*it)) {
                 self.encrypt_group(group, &name.layer, keys)?;
             } else if let Some(json) = json_of(&value) {
+                // The documents of several layers replace each other, but their fields would be merged.
+                if json.is_object() && self.index.at(&name.field).count() > 1 {
+                    continue;
+                }
                 self.delete(&name);
                 self.add(&name.field, &json, &name.layer)?;
             }
@@ -129,7 +133,9 @@ impl<'a> Draft<'a> {
 
     /// Whether several layers have a field, also those of other places.
     pub(super) fn is_layered(&self, shown: &FieldPath) -> bool {
-        self.layers_of(shown).len() > 1
+        let fields = self.start.before.spellings(shown);
+        let names = fields.iter().flat_map(|field| self.keys_of(field));
+        BTreeSet::from_iter(names.map(|name| &name.layer)).len() > 1
     }
 
     /// Joins the keys that together fill one secret, unless one of them must stay.
@@ -215,8 +221,7 @@ impl<'a> Draft<'a> {
     fn keep_group(&mut self, shown: &FieldPath, layer: &Layer) -> Result<(), SaveError> {
         let before = self.start.before;
         // A secret that the type ignores does not count when it reads.
-        let counts =
-            |it: &Name| self.rank(&it.layer).is_some() && !self.keys.entries[&it.key].is_secret();
+        let counts = |it: &Name| self.rank(it).is_some() && !self.keys.entries[&it.key].is_secret();
         let has_key = |group: &Vec<String>| self.keys_of(group).any(counts);
         if shown.is_empty()
             || before.has_default(shown)
@@ -304,30 +309,31 @@ impl<'a> Draft<'a> {
         if let Some(layer) = before.layer_of_variant(shown) {
             return layer;
         }
-        if shown.is_empty() || before.has_default(shown) {
+        let group = before.stored_names(shown);
+        let mut enclosing = self.index.above(&group).chain(self.index.at(&group));
+        let is_cluster_replaced =
+            enclosing.any(|it| it.layer == Layer::Cluster && self.rank(it).is_none());
+        if shown.is_empty() || (before.has_default(shown) && !is_cluster_replaced) {
             return Layer::Cluster;
         }
-        let group = before.stored_names(shown);
         let related = self.index.above(&group).chain(self.index.within(&group));
-        let layers = related.filter_map(|it| Some((self.rank(&it.layer)?, &it.layer)));
+        let layers = related.filter_map(|it| Some((self.rank(it)?, &it.layer)));
         layers.min().map_or(Layer::Cluster, |(_, it)| it.clone())
     }
 
     /// Of those that apply here and have the field.
     fn highest_layer(&self, shown: &FieldPath) -> Option<Layer> {
-        let layers = self.layers_of(shown).into_iter();
-        let ranked = layers.filter_map(|layer| Some((self.rank(&layer)?, layer)));
-        ranked.max().map(|(_, layer)| layer)
-    }
-
-    fn layers_of(&self, shown: &FieldPath) -> BTreeSet<Layer> {
         let fields = self.start.before.spellings(shown);
         let names = fields.iter().flat_map(|field| self.keys_of(field));
-        names.map(|name| name.layer.clone()).collect()
+        let ranked = names.filter_map(|it| Some((self.rank(it)?, &it.layer)));
+        ranked.max().map(|(_, layer)| layer.clone())
     }
 
-    fn rank(&self, layer: &Layer) -> Option<usize> {
-        self.start.place.selector.rank(layer, false)
+    /// `None`: the key does not apply here. Neither does a document that the same key of a higher layer replaces.
+    fn rank(&self, name: &Name) -> Option<usize> {
+        let rank = |it: &Name| self.start.place.selector.rank(&it.layer, false);
+        let is_replaced = self.index.at(&name.field).any(|it| rank(it) > rank(name));
+        rank(name).filter(|_| !(is_replaced && self.documents.contains_key(&name.key)))
     }
 
     /// The keys that have a value for a field, or for a part of it.
