@@ -52,5 +52,6 @@ mod secret_faults;
 mod service;
 mod service_start;
 mod sessions;
+mod settings_versions;
 mod transports;
 mod witness;

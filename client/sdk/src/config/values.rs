@@ -87,7 +87,7 @@ impl Client {
     ///   the prefix seems to lack its `/` and a key that is no field would be deleted.
     /// * [`WriteError::Refused`] if the cluster rejects the transaction, for example because of a schema, or with
     ///   [`Reason::Conflict`] if other programs keep creating keys below the prefix. The reason is [`Reason::TooLarge`] if the
-    ///   call would write and delete more than 512 keys in all, or if a value exceeds 1 MiB.
+    ///   call would write and delete more than 2,048 keys in all, or if a value exceeds 1 MiB.
     /// * [`WriteError::Denied`], [`WriteError::Unauthorized`] or [`WriteError::Unreachable`] if the keys cannot be read or
     ///   written.
     /// * [`WriteError::Unknown`] if no response arrives in time. Only then may the transaction have been applied.

@@ -296,8 +296,8 @@ impl Client {
     /// for the history.
     ///
     /// A condition that does not hold is no error: the operations of [`Transaction::otherwise`]
-    /// run, and [`Transacted::succeeded`] is `false`. A transaction has at most 512 operations and
-    /// 4 MiB.
+    /// run, and [`Transacted::succeeded`] is `false`. A transaction has at most 2,048 operations and
+    /// 4 MiB. Before cluster version 5, the limit is 512 operations.
     ///
     /// # Errors
     ///

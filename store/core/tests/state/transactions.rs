@@ -6,7 +6,7 @@ use holdfast_core::{
 };
 use holdfast_proto::{KeyRange, Value};
 
-use crate::store::{Store, assert_reason, key, lease, put_operation};
+use crate::store::{Store, assert_reason, grant, key, lease, put_operation, put_under};
 
 fn put(name: &str, value: &str) -> Operation {
     Operation::Put(put_operation(name, value))
@@ -289,4 +289,55 @@ fn oversized_reply_is_refused() {
         ..RangeOperation::new(KeyRange::all())
     };
     store.done(always(vec![Operation::Range(read)]));
+}
+
+fn if_unleased(revision: u64, count: u64) -> Transaction {
+    let target = Target::Unleased { revision, count };
+    Transaction {
+        compare: vec![compare(KeyRange::prefix("p/"), Relation::Equal, target)],
+        ..Transaction::default()
+    }
+}
+
+#[test]
+fn unleased_compare_notices_every_change_except_those_of_leased_keys() {
+    let holds_after = |change: Body| {
+        let mut store = Store::new();
+        store.done(grant(1));
+        store.done(put_under("p/leased", 1));
+        store.done(always(vec![put("p/a", "1"), put("p/b", "1")]));
+        let transaction = if_unleased(store.state.revision(), 2);
+        store.done(change);
+        result(&mut store, Body::Transact(transaction)).succeeded
+    };
+    let deletion = |name| delete(KeyRange::single(&key(name)));
+    assert!(holds_after(always(vec![put("q", "1")])));
+    assert!(holds_after(put_under("p/new", 1)));
+    assert!(holds_after(Body::LeaseRevoke(lease(1))));
+    assert!(!holds_after(put_under("p/a", 1)));
+    for change in [
+        vec![put("p/a", "1")],
+        vec![put("p/new", "1")],
+        vec![put("p/leased", "1")],
+        vec![deletion("p/a")],
+        vec![deletion("p/a"), put("p/new", "1")],
+        vec![delete(KeyRange::prefix("p/"))],
+    ] {
+        assert!(!holds_after(always(change.clone())), "{change:?}");
+    }
+    assert!(result(&mut Store::new(), Body::Transact(if_unleased(0, 0))).succeeded);
+}
+
+#[test]
+fn what_older_members_cannot_parse_needs_version_5_also_if_it_is_nested() {
+    let needed = |then| {
+        let transaction = Transaction {
+            then,
+            ..Transaction::default()
+        };
+        transaction.needed_version()
+    };
+    assert_eq!(needed(vec![put("a", "1"); 512]), 0);
+    assert_eq!(needed(vec![put("a", "1"); 513]), 5);
+    assert_eq!(needed(vec![Operation::Transaction(if_unleased(0, 0))]), 5);
 }

@@ -236,3 +236,74 @@ fn a_key_below_a_value_hides_no_other_problem() {
         "{problems:?}"
     );
 }
+
+#[test]
+fn a_generated_schema_takes_secrets_only_where_its_type_may_read_them() {
+    let text = json!({ "type": "string" });
+    let secret = json!({ "type": "string", "writeOnly": true });
+    let login = json!({ "$ref": "#/$defs/Login" });
+    let json_schema = json!({
+        "type": "object",
+        "properties": {
+            "plain": text,
+            "any": true,
+            "login": { "anyOf": [login, { "type": "null" }] },
+            "whole": { "type": "object", "properties": { "part": text }, "writeOnly": true },
+            "either": { "anyOf": [{ "type": "integer" }, secret] },
+            "by_name": { "type": "object", "additionalProperties": login },
+            "logins": { "type": "array", "items": login },
+            "hosts": { "type": "array", "items": text },
+        },
+        "$defs": { "Login": {
+            "type": "object",
+            "properties": { "user": text, "password": secret, "next": login },
+        } },
+    });
+    let mut schema = ConfigSchema::new("p/", "web", "1", json_schema);
+    schema.lenient = true;
+    let checker = SchemaChecker::new(schema).unwrap();
+    let problems = |field: &str| {
+        let sealed = Value::Sealed(Vec::new().into());
+        check(
+            &checker,
+            &Selector::default(),
+            &[(&format!("p/{field}"), sealed)],
+        )
+    };
+    for field in [
+        "unknown",
+        "any",
+        "any/part",
+        "login/password",
+        "whole/part",
+        "either",
+        "by_name/a/password",
+        "logins",
+    ] {
+        assert_eq!(problems(field), [""; 0]);
+    }
+    for field in [
+        "plain",
+        "login",
+        "login/next/user",
+        "by_name",
+        "by_name/a/user",
+        "hosts",
+    ] {
+        let expected =
+            format!("{field}: expected a plain value, because the service reads no secret there");
+        assert_eq!(problems(field), [expected]);
+    }
+}
+
+#[test]
+fn a_key_that_is_too_deep_is_a_problem() {
+    let key = format!("p/{}x", "a/".repeat(crate::layer::MAX_DEPTH));
+    let problems = check(
+        &checker(json!({})),
+        &Selector::default(),
+        &[(&key, Value::Integer(1))],
+    );
+    let expected = format!("more than {} parts", crate::layer::MAX_DEPTH);
+    assert!(problems[0].contains(&expected), "{problems:?}");
+}

@@ -13,6 +13,7 @@ mod encryption;
 mod environment;
 mod errors;
 mod forms;
+mod large;
 mod laws;
 mod layers;
 mod lists;

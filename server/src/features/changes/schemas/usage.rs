@@ -64,3 +64,53 @@ fn reported_version<'a>(stored: &'a StoredReport, service: &str) -> Option<&'a s
         (folder == service).then_some(version)
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use holdfast_core::{Body, Command, Context, Report, apply};
+    use holdfast_proto::v1;
+
+    use super::*;
+
+    fn schema(version: &str) -> ConfigSchema {
+        ConfigSchema::new("shop/", "web", version, serde_json::json!({}))
+    }
+
+    fn report(state: &mut State, at_ms: u64, instance: &str, version: &str) {
+        let item = v1::FleetItem {
+            name: schema(version).key().unwrap().to_string(),
+            ..v1::FleetItem::default()
+        };
+        let report = Report::try_from(v1::FleetReport {
+            prefix: "shop/".into(),
+            instance: instance.to_owned(),
+            state: v1::FleetState::Applied.into(),
+            items: vec![item],
+            ..v1::FleetReport::default()
+        });
+        let body = Body::FleetReports(vec![("client/web".into(), report.unwrap())]);
+        let context = Context {
+            index: 1,
+            term: 1,
+            at: Timestamp::from_millis(at_ms),
+        };
+        apply(state, context, Command::internal("node/n1", body));
+    }
+
+    #[test]
+    fn a_schema_applies_while_its_report_is_fresh_or_the_latest() {
+        let applying = |state: &State, now_ms| {
+            ["1", "2"].map(schema).map(|schema| {
+                let now = Timestamp::from_millis(now_ms);
+                by_reports(state, &schema.key().unwrap(), &schema, now)
+            })
+        };
+        let mut state = State::new();
+        assert_eq!(applying(&state, 0), [None, None]);
+        report(&mut state, 1_000, "a", "2");
+        report(&mut state, 2_000, "b", "1");
+        assert_eq!(applying(&state, 3_000), [Some(true), Some(true)]);
+        let both_stale = 3_000 + limits::FLEET_STALE_MS;
+        assert_eq!(applying(&state, both_stale), [Some(true), Some(false)]);
+    }
+}
