@@ -5,6 +5,7 @@
 
 #[cfg(feature = "figment")]
 pub(crate) mod figment_provider;
+mod history;
 pub(crate) mod overrides;
 pub(crate) mod schema;
 #[cfg(test)]
@@ -17,6 +18,7 @@ pub(crate) mod values;
 #[cfg(feature = "figment")]
 pub use self::figment_provider::ConfigProvider;
 pub use self::{
+    history::ConfigChange,
     overrides::{Override, OverrideError, OverrideFormat, OverrideTerms},
     typed::{
         Chosen, ConfigLayers, ConfigRead, ConfigStatus, Explanation, FieldError, InvalidKey,
