@@ -220,7 +220,7 @@ async fn entries(cluster: &Cluster, prefix: &str) -> Vec<Entry> {
 }
 
 /// As in the other property tests, `PROPTEST_RNG_SEED` chooses the cases, and `PROPTEST_CASES` scales their number.
-fn seeds() -> impl Iterator<Item = u64> {
+pub(crate) fn seeds() -> impl Iterator<Item = u64> {
     let number = |name| {
         env::var(name)
             .ok()

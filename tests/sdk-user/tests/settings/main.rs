@@ -20,6 +20,7 @@ mod lists;
 mod log;
 mod passwords;
 mod placeholders;
+mod portal;
 mod put_config;
 mod secrecy;
 mod setup;

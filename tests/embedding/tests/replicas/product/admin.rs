@@ -72,6 +72,24 @@ impl World {
         self.open_form = Some(self.form(index).await);
     }
 
+    pub(super) async fn save_stale_form(&mut self) {
+        let index = self.any_machine();
+        let (stale, newer) = (self.form(index).await, self.form(index).await);
+        let mut replies = Vec::new();
+        for form in [newer, stale] {
+            let edits = edits::repair(&mut self.random);
+            let sent = self.send_save(index, form, edits).await;
+            replies.push(self.finish(sent).await);
+        }
+        match replies[..] {
+            [Reply::Written(_), Reply::Written(_)] => panic!("a stale form was saved"),
+            [Reply::Written(_), Reply::Conflict] => {
+                self.effects.insert(Effect::StaleFormRefused);
+            }
+            _ => {}
+        }
+    }
+
     pub(super) async fn put_invalid(&mut self) {
         let index = self.any_machine();
         let (path, value) = edits::invalid(&mut self.random);
@@ -177,7 +195,12 @@ impl World {
         let stamp = format!("stamp of write {}", self.oracle.next_number());
         edits.push(Edit::Set(vec!["stamp"], json!(stamp)));
         edits.iter().for_each(|edit| edit.apply(&mut form.settings));
-        let request = |note| Request::Save { form, note };
+        let in_set_up = self.random.random_bool(0.3);
+        let request = |note| Request::Save {
+            form,
+            note,
+            in_set_up,
+        };
         self.send(index, Change::Edits(edits), Some(shown), request)
             .await
     }

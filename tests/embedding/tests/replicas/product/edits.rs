@@ -20,19 +20,30 @@ pub(super) fn any(random: &mut StdRng, form: &Json, version: Version) -> Vec<Edi
     let directory = |field, value| Edit::Set(vec!["directories", name, field], value);
     let url = json!(format!("ldap://{}", random.random::<u32>()));
     let exists = form["directories"][name].is_object();
-    match random.random_range(0..4) {
+    let unused = DIRECTORIES
+        .iter()
+        .find(|it| form["directories"][it].is_null());
+    match random.random_range(0..5) {
         0 if exists => edits.push(Edit::RemoveDirectory(name)),
         1 if exists => edits.push(directory("url", url)),
         2 if exists && version == Version::Newer => {
             edits.push(directory("token", password(random)))
+        }
+        // The older version would lose the token.
+        3 if let Some(unused) = unused
+            && exists
+            && version == Version::Newer =>
+        {
+            edits.push(Edit::RenameDirectory(name, unused))
         }
         _ => edits.extend([
             directory("url", url),
             directory("password", password(random)),
         ]),
     }
+    edits.extend(of_hooks(random, form));
     let field = |name, value| Edit::Set(vec![name], value);
-    edits.push(match random.random_range(0..10) {
+    edits.push(match random.random_range(0..11) {
         0 | 1 => field("password", password(random)),
         2 => field("password", Json::Null),
         3 => Edit::Set(vec!["limits", "high"], json!(0)),
@@ -40,12 +51,26 @@ pub(super) fn any(random: &mut StdRng, form: &Json, version: Version) -> Vec<Edi
             field("theme", json!(format!("theme {}", random.random::<u32>())))
         }
         6..=8 if version == Version::Newer => field("mode", json!("audited")),
+        9 => field("region", json!("south")),
         _ => field(
             "ratio",
             json!(random.random::<f64>() * 10_f64.powi(random.random_range(-300..300))),
         ),
     });
     edits
+}
+
+fn of_hooks(random: &mut StdRng, form: &Json) -> Option<Edit> {
+    let count = form["hooks"].as_array().unwrap().len();
+    let url = format!("https://{}", random.random::<u32>());
+    match random.random_range(0..5) {
+        0 => None,
+        1 if count > 0 => Some(Edit::RemoveHook(random.random_range(0..count))),
+        2 | 3 if count > 1 => Some(Edit::ReverseHooks),
+        _ => Some(Edit::AddHook(
+            json!({"url": url, "token": password(random)}),
+        )),
+    }
 }
 
 /// Makes any settings valid for both versions.

@@ -9,6 +9,10 @@ use super::settings::{self, FATAL_LIMIT, Version};
 pub(super) enum Edit {
     Set(Vec<&'static str>, Json),
     RemoveDirectory(&'static str),
+    RenameDirectory(&'static str, &'static str),
+    AddHook(Json),
+    RemoveHook(usize),
+    ReverseHooks,
 }
 
 impl Edit {
@@ -25,12 +29,23 @@ impl Edit {
                     directories.remove(*name);
                 }
             }
+            Self::RenameDirectory(from, to) => {
+                settings["directories"][to] = settings["directories"][from].take();
+                Self::RemoveDirectory(from).apply(settings);
+            }
+            Self::AddHook(hook) => hooks(settings).push(hook.clone()),
+            Self::RemoveHook(position) => drop(hooks(settings).remove(*position)),
+            Self::ReverseHooks => hooks(settings).reverse(),
         }
     }
 }
 
 pub(super) fn initial() -> Json {
-    settings::defaults()
+    let mut initial = settings::defaults();
+    for (name, value) in settings::fixed() {
+        initial[name] = json!(value);
+    }
+    initial
 }
 
 pub(super) fn is_valid(settings: &Json, version: Version) -> bool {
@@ -39,13 +54,16 @@ pub(super) fn is_valid(settings: &Json, version: Version) -> bool {
     let has_good_limits = limits.is_some_and(|(low, high)| low != FATAL_LIMIT && low <= high);
     let knows_mode = version == Version::Newer || settings["mode"] != "audited";
     let has_passwords = directories(settings).all(|(_, it)| it["password"].is_string());
-    has_good_limits && knows_mode && has_passwords
+    let keeps_region = settings["region"] == initial()["region"];
+    has_good_limits && knows_mode && has_passwords && keeps_region
 }
 
 /// The fields that a version has. Those without a value are `null`.
 pub(super) fn view(settings: &Json, version: Version) -> Json {
     let mut view = json!({"directories": {}});
-    for name in ["stamp", "limits", "ratio", "mode", "password"] {
+    for name in [
+        "stamp", "limits", "ratio", "mode", "password", "hooks", "region", "license",
+    ] {
         view[name] = settings[name].clone();
     }
     if version == Version::Newer {
@@ -69,12 +87,17 @@ pub(super) fn masked_view(settings: &Json, version: Version) -> Json {
 }
 
 fn mask(value: &mut Json) {
+    value.as_array_mut().into_iter().flatten().for_each(mask);
     for (name, field) in value.as_object_mut().into_iter().flatten() {
         match name.as_str() {
-            "password" | "token" => *field = field.is_string().into(),
+            "password" | "token" | "license" => *field = field.is_string().into(),
             _ => mask(field),
         }
     }
+}
+
+fn hooks(settings: &mut Json) -> &mut Vec<Json> {
+    settings["hooks"].as_array_mut().unwrap()
 }
 
 fn directories(settings: &Json) -> impl Iterator<Item = (&String, &Json)> {

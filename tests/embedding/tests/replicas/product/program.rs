@@ -8,8 +8,8 @@ use std::{collections::BTreeSet, error::Error, fmt::Debug, sync::Arc, time::Dura
 use holdfast_server::{
     Embedded,
     client::{
-        Client, Config, ConfigError, PutOptions, RangeOptions, ReadError, Reason, Revision,
-        SaveError, Value, WriteError,
+        Client, Config, ConfigEditor, ConfigError, Form, PutOptions, RangeOptions, ReadError,
+        Reason, SaveError, Value, WriteError,
         admin::ReportState,
         certificates::{IssueCertificate, KeyedCertificate, TlsCertificate},
         config::Saved,
@@ -125,20 +125,23 @@ struct Page<T> {
     client: Client,
     node: String,
     config: Config<T>,
+    set_up: ConfigEditor<T>,
     certificate: TlsCertificate,
     key: RowKey,
 }
 
 impl<T: Settings> Page<T> {
     async fn open(client: Client, node: String) -> Result<Self, Box<dyn Error>> {
-        let config = client
+        let variables =
+            settings::fixed().map(|(name, it)| (format!("APP_{name}").to_uppercase(), it));
+        let builder = client
             .config(PREFIX)
             .defaults(settings::defaults())
+            .env_from("APP_", variables)
             .allow_empty_start()
             .validate(T::validate)
-            .reveal("the product starts")
-            .open()
-            .await?;
+            .reveal("the product starts");
+        let (set_up, config) = (builder.editor()?, builder.open().await?);
         let first = IssueCertificate {
             names: vec!["localhost".into()],
             ..IssueCertificate::default()
@@ -153,6 +156,7 @@ impl<T: Settings> Page<T> {
             client,
             node,
             config,
+            set_up,
             certificate,
             key,
         })
@@ -176,11 +180,12 @@ impl<T: Settings> Page<T> {
                 .form()
                 .await
                 .map_or_else(save_error, Reply::Form),
-            Request::Save { form, note } => saved(self.config.save(&form, &note).await),
-            Request::Undo { form, to, note } => {
-                let to = Revision::new(to).unwrap();
-                saved(self.config.undo(&form, to, &note).await)
-            }
+            Request::Save {
+                form,
+                note,
+                in_set_up,
+            } => self.save(&form, &note, in_set_up).await,
+            Request::Undo { form, to, note } => saved(self.config.undo(&form, to, &note).await),
             Request::Put { key, value, note } => self.put(key, &value, note).await,
             Request::Upload { certificate, key } => self.upload(&certificate, &key).await,
             Request::CatchUp => self.catch_up().await.unwrap_or_else(read_error),
@@ -188,6 +193,22 @@ impl<T: Settings> Page<T> {
             Request::Backup => self.backup().await,
             Request::Key(request) => self.key.answer(request).await,
             Request::Start(_) | Request::Stop => unreachable!("`run` handles these"),
+        }
+    }
+
+    /// The page checks each form first, which must give the verdict of the save.
+    async fn save(&self, form: &Form, note: &str, in_set_up: bool) -> Reply {
+        let refusal = self.config.check(form).await.err().map(save_error);
+        let reply = if in_set_up {
+            saved(self.set_up.save(form, note).await)
+        } else {
+            saved(self.config.save(form, note).await)
+        };
+        match (&refusal, &reply) {
+            (None, Reply::Invalid(_)) | (Some(Reply::Invalid(_)), Reply::Written(_)) => {
+                fault(("the check and the save differ", refusal, reply))
+            }
+            _ => reply,
         }
     }
 
@@ -287,6 +308,12 @@ fn saved(result: Result<Saved, SaveError>) -> Reply {
 }
 
 fn save_error(error: SaveError) -> Reply {
+    if error
+        .field_error()
+        .is_some_and(|it| it.path().count() == 0 || it.message().contains("u64"))
+    {
+        return fault(("no customer understands", error));
+    }
     match error {
         SaveError::Conflict => Reply::Conflict,
         SaveError::Rejected(_) | SaveError::Field(_) => Reply::Invalid(error.to_string()),

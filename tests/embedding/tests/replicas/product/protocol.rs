@@ -45,6 +45,8 @@ pub(super) enum Request {
     Save {
         form: Form,
         note: String,
+        /// Through the editor that needs no open configuration.
+        in_set_up: bool,
     },
     Undo {
         form: Form,

@@ -3,9 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_server::client::Secret;
+use holdfast_server::client::{Secret, config::FieldError};
 use serde::{Deserialize, Serialize, Serializer, de::DeserializeOwned};
 use serde_json::{Value as Json, json};
+
+use super::leaks::PASSWORD_MARK;
 
 pub(super) const PREFIX: &str = "app/";
 /// `validate` panics if the lower limit has this value.
@@ -21,18 +23,33 @@ pub(super) enum Version {
 pub(super) trait Settings: DeserializeOwned + Serialize + Send + Sync + 'static {
     fn limits(&self) -> &Limits;
 
-    fn validate(&self) -> Result<(), &'static str> {
+    fn validate(&self) -> Result<(), FieldError> {
         let limits = self.limits();
         assert_ne!(limits.low, FATAL_LIMIT, "an intended bug of the product");
         if limits.low > limits.high {
-            return Err("the limits are in the wrong order");
+            let message = "it is below the lower limit";
+            return Err(FieldError::for_field(["limits", "high"], message));
         }
         Ok(())
     }
 }
 
 pub(super) fn defaults() -> Json {
-    json!({"stamp": "none", "limits": {"low": 1, "high": 2}, "ratio": 0.5, "mode": "open"})
+    json!({"stamp": "none", "limits": {"low": 1, "high": 2}, "ratio": 0.5, "mode": "open", "hooks": []})
+}
+
+/// The fields that the environment of each instance fixes.
+pub(super) fn fixed() -> [(&'static str, String); 2] {
+    [
+        ("region", "north".to_owned()),
+        ("license", format!("{PASSWORD_MARK}of the environment")),
+    ]
+}
+
+#[derive(Serialize, Deserialize)]
+struct Hook {
+    url: String,
+    token: Password,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -51,6 +68,9 @@ pub(super) struct Older {
     password: Option<Password>,
     #[serde(default)]
     directories: BTreeMap<String, OlderDirectory>,
+    hooks: Vec<Hook>,
+    region: String,
+    license: Password,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -76,6 +96,9 @@ pub(super) struct Newer {
     password: Option<Password>,
     #[serde(default)]
     directories: BTreeMap<String, NewerDirectory>,
+    hooks: Vec<Hook>,
+    region: String,
+    license: Password,
     theme: Option<String>,
 }
 

@@ -14,6 +14,8 @@ pub(super) enum Step {
     SaveTwiceAtOnce,
     /// A person leaves a form open. A later save uses it, on any instance.
     OpenForm,
+    /// Another save comes between a form and its save.
+    SaveStaleForm,
     PutInvalid,
     Undo,
     Upload,
@@ -35,13 +37,14 @@ pub(super) enum Step {
 }
 
 /// Each history has all of these, and some of them again.
-const STEPS: [Step; 26] = [
+const STEPS: [Step; 27] = [
     Step::Save,
     Step::Save,
     Step::Save,
     Step::SaveTwiceAtOnce,
     Step::SaveTwiceAtOnce,
     Step::OpenForm,
+    Step::SaveStaleForm,
     Step::PutInvalid,
     Step::PutInvalid,
     Step::Undo,
@@ -70,6 +73,7 @@ pub(super) enum Effect {
     Saved,
     SavedByNewerVersion,
     OneOfTwoSavesWon,
+    StaleFormRefused,
     InvalidSaveRefused,
     SaveOutcomeUnknown,
     Undone,
@@ -86,10 +90,11 @@ pub(super) enum Effect {
 }
 
 impl Effect {
-    pub(super) const ALL: [Self; 16] = [
+    pub(super) const ALL: [Self; 17] = [
         Self::Saved,
         Self::SavedByNewerVersion,
         Self::OneOfTwoSavesWon,
+        Self::StaleFormRefused,
         Self::InvalidSaveRefused,
         Self::SaveOutcomeUnknown,
         Self::Undone,
@@ -125,6 +130,7 @@ impl World {
             Step::Save => self.save().await,
             Step::SaveTwiceAtOnce => self.save_twice_at_once().await,
             Step::OpenForm => self.leave_form_open().await,
+            Step::SaveStaleForm => self.save_stale_form().await,
             Step::PutInvalid => self.put_invalid().await,
             Step::Undo => self.undo().await,
             Step::Upload => self.upload().await,

@@ -120,7 +120,14 @@ impl World {
         let number = self.new_number();
         form.settings["directories"][directory_name(number)] = directory(number);
         let note = number.to_string();
-        let reply = self.machines[index].ask(Request::Save { form, note }).await;
+        let in_set_up = false;
+        let reply = self.machines[index]
+            .ask(Request::Save {
+                form,
+                note,
+                in_set_up,
+            })
+            .await;
         if matches!(reply, Reply::Written(_)) {
             self.acknowledged.saves.insert(number);
         }
