@@ -3,6 +3,7 @@
 mod input;
 mod page;
 mod renaming;
+mod set_up;
 mod shop;
 
 use std::fs;
@@ -33,13 +34,12 @@ async fn three_shops_share_settings_and_certificate_and_survive_the_loss_of_one(
     form["settings"]["report_minutes"] = json!("often");
     let (status, message) = shops[0].save(&form);
     assert_eq!(status, 422);
-    assert!(message.contains("report_minutes"), "{message}");
+    assert!(message.contains("report minutes"), "{message}");
 
     let files = new_certificate(&site.folder, "uploaded");
-    let [certificate, key] = files.map(|file| fs::read_to_string(file).unwrap());
-    let upload = |pem: &str| shops[0].send("PUT", "/certificate", pem).unwrap().0;
-    assert_eq!(upload(&certificate), 422);
-    assert_eq!(upload(&format!("{key}{certificate}")), 200);
+    let certificate = fs::read_to_string(&files[0]).unwrap();
+    assert_eq!(shops[0].upload(&files[..1], None).0, 422);
+    assert_eq!(shops[0].upload(&files, None).0, 200);
     for shop in &shops {
         shop.wait_for_certificate(&certificate).await;
     }
@@ -162,7 +162,7 @@ async fn a_shop_restores_a_backup_with_rejected_settings_and_starts_as_it_ran() 
     let restored = other.spawn(0, other.command(0).arg("restore").arg(&file));
     restored.wait_for_greeting("hello").await;
     let findings = restored.json("/status").await["findings"].to_string();
-    assert!(findings.contains("report_minutes"), "{findings}");
+    assert!(findings.contains("report minutes"), "{findings}");
 }
 
 const MAIL_PASSWORD: &str = "the password of the mail server";

@@ -72,6 +72,8 @@ async fn admin_page_saves_and_undoes_settings_and_keeps_text_as_text() {
     browser.expect("#message", "are back");
     expect_field(&browser, "report_minutes", "value", "60");
     browser.evaluate("document.querySelector('#history tr:last-child button').click()");
+    browser.expect("#later", "greeting (Ada)");
+    browser.click("Undo all of them");
     browser.wait("document.querySelectorAll('#history tr').length == 5");
     expect_field(&browser, "mail_password", "placeholder", "not set");
     shop.wait_for_greeting("Welcome").await;
@@ -84,7 +86,7 @@ async fn admin_page_saves_and_undoes_settings_and_keeps_text_as_text() {
     assert_eq!(browser.count(":checked"), 0);
 
     let [certificate, key] = new_certificate(&site.folder, "<img id=injected src=x>");
-    browser.choose_files("pem", &[certificate, key]);
+    browser.choose_files("files", &[certificate, key]);
     browser.click("Upload");
     browser.expect("#certificate", "img id");
     browser.check_layout("shop-with-html");
@@ -103,10 +105,10 @@ async fn admin_page_manages_certificate_key_and_backup_and_shows_a_lost_node() {
     save(&browser, "report_minutes", "15", "are saved");
 
     let files = new_certificate(&site.folder, "shop.example.com");
-    browser.choose_files("pem", &files[..1]);
+    browser.choose_files("files", &files[..1]);
     browser.click("Upload");
     browser.expect("#message.error", "private key");
-    browser.choose_files("pem", &files);
+    browser.choose_files("files", &files);
     browser.click("Upload");
     browser.expect("#certificate", "shop.example.com");
 
@@ -131,4 +133,32 @@ async fn admin_page_manages_certificate_key_and_backup_and_shows_a_lost_node() {
     sign_in(&browser, &shop, "Ada");
     browser.expect("#findings", "127-0-0-1");
     browser.check_layout("shop");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: needs Chromium"]
+async fn admin_page_sets_up_a_shop_and_sorts_its_webhooks() {
+    let (site, browser) = (Site::new::<1>(), Browser::start());
+    let mut command = site.command(0);
+    command.env_remove("SHOP_NAME");
+    let shop = site.spawn(0, command.env("SHOP_REPORT_MINUTES", "5"));
+    shop.json("/status").await;
+    sign_in(&browser, &shop, "Ada");
+    browser.expect("#set-up", "valid settings");
+    assert_eq!(browser.count("[name=report_minutes]:disabled"), 1);
+    for name in ["one", "two"] {
+        browser.click("Add a webhook");
+        let row = "document.querySelector('#webhooks').lastChild.elements";
+        browser.evaluate(&format!("{row}.url.value = 'https://{name}.example'"));
+        browser.evaluate(&format!("{row}.token.value = 'token of {name}'"));
+    }
+    save(&browser, "name", "Our shop", "are saved");
+    assert_eq!(browser.count("#set-up[hidden]"), 1);
+
+    browser.evaluate("document.querySelector('#webhooks').lastChild.elements.up.click()");
+    browser.click("Save");
+    browser.wait("document.querySelectorAll('#history tr').length == 2");
+    expect_field(&browser, "url", "value", "https://two.example");
+    expect_field(&browser, "token", "placeholder", "unchanged");
+    browser.check_layout("shop-with-webhooks");
 }

@@ -8,7 +8,7 @@ use holdfast_tests::harness::{
     program::{kvctl, run},
     wait,
 };
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
 use ureq::{
     Agent, Body,
     http::{Request, Response},
@@ -60,6 +60,8 @@ impl Site {
             ("CLUSTER_SECRET", "a secret of at least 32 characters"),
             ("RECOVERY_SECRET", RECOVERY_SECRET),
             ("ADMIN_PASSWORD", PASSWORD),
+            // Without it, a new shop waits for its set-up.
+            ("SHOP_NAME", "The shop"),
         ]);
         command
     }
@@ -134,6 +136,16 @@ impl Shop {
         self.send("PUT", "/settings", &form.to_string()).unwrap()
     }
 
+    pub(super) fn upload(&self, files: &[PathBuf], password: Option<&str>) -> (u16, String) {
+        let files = files.iter().map(|file| {
+            let name = file.file_name().unwrap().to_str();
+            json!({ "name": name, "base64": BASE64_STANDARD.encode(fs::read(file).unwrap()) })
+        });
+        let upload = json!({ "files": Vec::from_iter(files), "password": password });
+        let answer = self.send("PUT", "/certificate", &upload.to_string());
+        answer.unwrap()
+    }
+
     /// Repeats the request until it succeeds.
     pub(super) async fn json(&self, path: &str) -> Json {
         let body = wait::until(path, TIMEOUT, || async {
@@ -198,10 +210,12 @@ pub(super) fn new_certificate_with(folder: &Folder, subject: &str, options: &str
     ["web.crt", "web.key"].map(|name| folder.join(name))
 }
 
-/// The certificate and the key in one text.
-pub(super) fn joined(files: &[PathBuf; 2]) -> String {
-    let texts = files.iter().map(|file| fs::read_to_string(file).unwrap());
-    texts.collect()
+/// Runs OpenSSL in the folder.
+pub(super) fn openssl(folder: &Folder, arguments: &str) {
+    let mut openssl = Command::new("openssl");
+    openssl.args(arguments.split_whitespace());
+    let output = openssl.current_dir(folder.path()).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
 }
 
 fn agent(trusted: Option<&str>) -> Agent {
