@@ -243,11 +243,10 @@ async fn write_if_each_unchanged(
 fn may_be_too_new(error: &WriteError) -> bool {
     matches!(
         error,
-        WriteError::Invalid { .. }
-            | WriteError::Refused {
-                reason: Reason::TooLarge | Reason::TooMany,
-                ..
-            }
+        WriteError::Refused {
+            reason: Reason::Invalid | Reason::TooLarge | Reason::TooMany,
+            ..
+        }
     )
 }
 
