@@ -14,6 +14,7 @@ use crate::{assert_refused, edit, open, remove, store_with};
 struct App {
     #[serde(alias = "timeout")]
     minutes: u32,
+    #[expect(dead_code, reason = "it only has to be read by serde")]
     motto: Option<String>,
     #[serde(default)]
     directories: BTreeMap<String, Directory>,

@@ -195,12 +195,14 @@ async fn a_list_that_the_type_rejects_can_be_repaired_without_its_secrets() {
         token: Secret<String>,
     }
     let store = store_with_two_hooks().await;
+    let config = open::<Settings<Hook>>(&store);
+    let valid = edit(&config, |it| it["hooks"][1]["url"] = json!("2"));
+    valid.await.unwrap();
     let builder = store.config::<Settings<Stricter>>("").reveal("test");
     let editor = builder.editor().unwrap();
     let mut form = editor.form().await.unwrap();
     assert!(!json!(form).to_string().contains("hunter2"));
     form.settings["hooks"][0]["url"] = json!(1);
-    form.settings["hooks"][1]["url"] = json!(2);
     editor.save(&form, "").await.unwrap();
 
     let repaired = open::<Settings<Stricter>>(&store).load();

@@ -2,7 +2,10 @@
 
 use std::sync::{Arc, atomic::Ordering};
 
-use holdfast_model::{layer::NO_SETTINGS, secret};
+use holdfast_model::{
+    layer::NO_SETTINGS,
+    secret::{self, list},
+};
 use serde::de::DeserializeOwned;
 
 use super::{
@@ -18,7 +21,7 @@ use super::{
     store::{Store, digest},
 };
 use crate::{
-    Entry, Key, Place, Revision, Value, WriteError,
+    Entry, Key, Place, Revision, Secret, Value, WriteError,
     config::typed::{
         keys::{Keys, Write},
         loader::ConfigLoader,
@@ -138,7 +141,8 @@ impl<T: DeserializeOwned> Editor<T> {
         to: Revision,
         note: String,
     ) -> Result<u64, SaveError> {
-        let (stored, place) = (self.read_unchanged(form).await?, form.base.place());
+        let (mut stored, place) = (self.read_unchanged(form).await?, form.base.place());
+        self.reveal(&mut stored, &place).await?;
         let mut draft = self.earlier_keys(&stored, to, &note).await?;
         self.reveal(&mut draft, &place).await?;
         self.encrypt_earlier_values(&stored, &mut draft, &place)?;
@@ -194,7 +198,9 @@ impl<T: DeserializeOwned> Editor<T> {
                 Some(value) if !entry.is_secret() => Write::Plain(value.clone()),
                 _ => {
                     let reason = self.reason.as_deref().unwrap_or(note);
-                    Write::Secret(self.store.reveal(entry, reason).await?)
+                    let secret = self.store.reveal(entry, reason).await?;
+                    let list = concealed_list(stored, &entry.key, &secret);
+                    list.map_or(Write::Secret(secret), Write::Plain)
                 }
             };
             draft.write(entry.key.clone(), write);
@@ -274,6 +280,15 @@ impl<T: DeserializeOwned> Editor<T> {
         }
         self.store.write(prefix, stored, &draft, note).await
     }
+}
+
+/// The cluster serves the plain versions of a list that has become a secret as ordinary secrets, which no list reads. Such a
+/// version has to be packed again.
+fn concealed_list(stored: &Keys, key: &Key, earlier: &Secret) -> Option<Value> {
+    let now = stored.secrets.get(key)?;
+    let is_list = |value: &Value| json_of(value).is_some_and(|it| it.is_array());
+    let was_unpacked = list::is_packed(&now.secret) && !list::is_packed(earlier);
+    secret::to_value(earlier).filter(|it| was_unpacked && is_list(it))
 }
 
 /// Whether the encrypted values may have caused an error, after which nothing was written. A schema may have one of them as
