@@ -32,6 +32,9 @@ pub(super) struct Reading {
 impl Reading {
     pub(super) fn new(mut surveyed: Surveyed) -> Self {
         sort_fields(&mut surveyed.settings);
+        if !surveyed.fits {
+            doubt_ignored(&mut surveyed.settings);
+        }
         let strays = surveyed.strays.into_iter();
         Self {
             settings: surveyed.settings,
@@ -306,6 +309,24 @@ impl Reading {
             }
             _ => to_json(node),
         })
+    }
+}
+
+/// A flattened `Option` stops at the value that it refuses, so the values beside that one only seem to be ignored.
+fn doubt_ignored(node: &mut Node) {
+    let is_refused = |part: &Node| {
+        let usage = part.state.usage;
+        matches!(
+            usage,
+            Usage::Discarded | Usage::DiscardedSecret | Usage::Unknown
+        )
+    };
+    let has_refusal = node.content.is_group() && node.content.parts().iter().any(is_refused);
+    for part in node.content.parts_mut().into_iter().flatten() {
+        match part.state.usage {
+            Usage::Ignored if has_refusal => part.state.usage = Usage::Unknown,
+            _ => doubt_ignored(part),
+        }
     }
 }
 
