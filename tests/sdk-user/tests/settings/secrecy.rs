@@ -198,3 +198,20 @@ async fn a_secret_of_the_defaults_can_be_removed() {
     edit(&config, |it| it["field"] = Json::Null).await.unwrap();
     assert!(config.load().field.is_none());
 }
+
+#[test]
+fn a_list_or_a_group_for_a_secret_does_not_switch_its_flattened_option_off() {
+    for wrong in [json!([1]), json!([]), json!({"a": 1})] {
+        let store = store_with(json!({"user": "ann", "password": wrong}));
+        let builder = store.config::<Flat<Option<Login>>>("").reveal("test");
+        assert!(builder.open_blocking().is_err(), "{wrong}");
+    }
+}
+
+#[tokio::test]
+async fn a_misspelled_secret_in_a_list_is_refused() {
+    let logins = json!([{"user": "ann", "password": "a", "pasword": "hunter2"}]);
+    let config = open::<One<Vec<Login>>>(&MemoryStore::new());
+    let saved = edit(&config, |it| it["field"] = logins).await;
+    assert_refused(saved, "field.0.pasword: the service would not use");
+}

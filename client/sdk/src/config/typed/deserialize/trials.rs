@@ -1,6 +1,6 @@
 //! Attempts to read a node, with and without changes to it.
 
-use std::mem;
+use std::{cmp::Ordering, mem};
 
 use holdfast_model::setting::Origin;
 
@@ -88,9 +88,13 @@ impl<'a> Trials<'a> {
         };
         let with = self.run();
         let without = self.run_hiding(&path);
-        with.result != without.result
-            || with.fatal() != without.fatal()
-            || with.complaints.len() != without.complaints.len()
+        // A field may wrap an error in its own. An option that stops earlier then complains less, and is still `None`.
+        let has_other_choice = match without.complaints.len().cmp(&with.complaints.len()) {
+            Ordering::Less => with.result.is_err(),
+            Ordering::Equal => false,
+            Ordering::Greater => true,
+        };
+        with.result != without.result || with.fatal() != without.fatal() || has_other_choice
     }
 
     /// Whether the type looks at a buffered node, even if it then discards it.

@@ -56,7 +56,7 @@ pub(super) fn of(
     if after.fits {
         start.kept.moves().check_arrived(&after)?;
         for Change { field, value } in &changes {
-            (value.iter()).try_for_each(|value| after.check_arrived(field, value))?;
+            (value.iter()).try_for_each(|value| after.check_arrived(field, value, start.before))?;
         }
     }
     check(&draft)?;

@@ -229,7 +229,12 @@ impl Reading {
     }
 
     /// Fails unless the type reads each part of a value that was written, and the secrets among them are stored as secrets.
-    pub(super) fn check_arrived(&self, field: &FieldPath, value: &Json) -> Result<(), SaveError> {
+    pub(super) fn check_arrived(
+        &self,
+        field: &FieldPath,
+        value: &Json,
+        before: &Self,
+    ) -> Result<(), SaveError> {
         let node = self.node(field);
         let is_sealed = node.is_some_and(|node| matches!(node.content, Content::Secret(_)));
         match (self.usage(field), node, value) {
@@ -240,10 +245,10 @@ impl Reading {
             (Usage::Plain | Usage::Discarded, _, Json::Object(parts)) if !parts.is_empty() => {
                 let mut parts = parts.iter();
                 parts.try_for_each(|(name, part)| {
-                    self.check_arrived(&[field, std::slice::from_ref(name)].concat(), part)
+                    self.check_arrived(&[field, std::slice::from_ref(name)].concat(), part, before)
                 })
             }
-            (Usage::Plain, Some(node), _) => check_items(node, field),
+            (Usage::Plain, Some(node), _) => check_items(node, field, before.settings()),
             _ => Err(SaveError::at(field, NOT_READ)),
         }
     }
@@ -361,7 +366,7 @@ fn show_ignored(node: &Node, field: &FieldPath) -> Json {
 }
 
 /// Fails unless each secret within a list is stored as one.
-fn check_items(node: &Node, field: &FieldPath) -> Result<(), SaveError> {
+fn check_items(node: &Node, field: &FieldPath, before: &Node) -> Result<(), SaveError> {
     let parts = node.content.parts().iter();
     for part in parts.filter(|part| part.origin != Origin::Absent) {
         let field = below(field, part);
@@ -370,11 +375,17 @@ fn check_items(node: &Node, field: &FieldPath) -> Result<(), SaveError> {
             Usage::Secret | Usage::DiscardedSecret | Usage::Unknown => {
                 return Err(SaveError::at(&field, UNCLEAR));
             }
-            Usage::Ignored => {}
-            Usage::Plain | Usage::Discarded => check_items(part, &field)?,
+            // Items keep the fields of a newer version. A name that was not stored is a mistake.
+            Usage::Ignored if has_name(before, &part.name) => {}
+            Usage::Ignored => return Err(SaveError::at(&field, NOT_READ)),
+            Usage::Plain | Usage::Discarded => check_items(part, &field, before)?,
         }
     }
     Ok(())
+}
+
+fn has_name(node: &Node, name: &str) -> bool {
+    node.name == name || node.content.parts().iter().any(|part| has_name(part, name))
 }
 
 fn to_json(node: &Node) -> Json {
