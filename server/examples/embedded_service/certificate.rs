@@ -36,6 +36,7 @@ pub(crate) async fn upload(shop: State<Shop>, person: Person, upload: String) ->
 }
 
 fn read(upload: Upload) -> anyhow::Result<KeyedCertificate> {
+    ensure!(!upload.files.is_empty(), "choose at least one file");
     let mut all = CertificateFile::default();
     for File { name, base64 } in upload.files {
         let bytes = BASE64_STANDARD.decode(base64)?;

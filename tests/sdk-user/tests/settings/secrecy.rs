@@ -215,3 +215,14 @@ async fn a_misspelled_secret_in_a_list_is_refused() {
     let saved = edit(&config, |it| it["field"] = logins).await;
     assert_refused(saved, "field.0.pasword: the service would not use");
 }
+
+#[tokio::test]
+async fn a_placeholder_in_capitals_or_from_a_url_does_not_become_the_secret() {
+    let store = MemoryStore::new();
+    store.put_secret("field", "hunter2");
+    let config = open::<One<Secret<String>>>(&store);
+    for text in ["<HOLDFAST SECRET: FIELD>", "%3Choldfast+secret%3A+field%3E"] {
+        let saved = edit(&config, |it| it["field"] = json!(text)).await;
+        assert_refused(saved, "field: a placeholder");
+    }
+}

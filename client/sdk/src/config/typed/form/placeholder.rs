@@ -15,7 +15,7 @@ pub(super) fn of(field: &FieldPath) -> Json {
 pub(super) fn find<'a>(json: &'a Json, field: &FieldPath) -> Vec<(Vec<String>, &'a str)> {
     let within = |name: String, part| find(part, &[field, &[name]].concat());
     match json {
-        Json::String(text) if TRACES.iter().any(|trace| text.contains(trace)) => {
+        Json::String(text) if has_trace(text) => {
             vec![(field.to_vec(), text)]
         }
         Json::Array(items) => (items.iter().enumerate())
@@ -28,5 +28,10 @@ pub(super) fn find<'a>(json: &'a Json, field: &FieldPath) -> Vec<(Vec<String>, &
     }
 }
 
-/// One of them is left if a person has typed into a placeholder, or if a page has escaped its brackets.
-const TRACES: [&str; 2] = ["<holdfast secret", "holdfast secret: "];
+fn has_trace(text: &str) -> bool {
+    let text = text.to_ascii_lowercase();
+    TRACES.iter().any(|trace| text.contains(trace))
+}
+
+/// One of them is left if a person has typed into a placeholder, or if a page has escaped it for HTML or a URL.
+const TRACES: [&str; 3] = ["<holdfast secret", "holdfast secret: ", "%3choldfast"];
