@@ -21,6 +21,7 @@ mod open;
 mod override_watcher;
 mod plain_secrets;
 mod replica_start;
+mod shared;
 mod sources;
 mod start;
 mod status_reporter;
@@ -40,14 +41,14 @@ use std::{
     fmt,
     ops::Deref,
     sync::Arc,
-    time::{Duration, SystemTime},
+    time::Duration,
 };
 
-use arc_swap::{ArcSwap, Guard};
+use arc_swap::Guard;
 use holdfast_proto::{Key, Revision, Timestamp, name};
-use parking_lot::Mutex;
 use tokio::{sync::watch, task::JoinSet};
 
+use self::shared::{Loaded, Shared};
 use crate::{
     Layer, Mirror, Origin, Override, Reporter, cache::CacheStatus, mirror::AwaitedRevision,
 };
@@ -188,40 +189,6 @@ pub(in crate::config) fn read_value<T: serde::de::DeserializeOwned>(
     entry: &crate::Entry,
 ) -> Result<T, FieldError> {
     deserialize::read_leaf(entry)
-}
-
-struct Shared<T> {
-    loaded: ArcSwap<Loaded<T>>,
-    values: watch::Sender<Arc<T>>,
-    rejected: Mutex<Option<Rejected>>,
-    /// Set if there is a newer state that is not in use: the time at which the state in use was
-    /// last known to be current; `UNIX_EPOCH`: never.
-    outdated: Mutex<Option<SystemTime>>,
-    /// The revision of the last accepted or rejected state.
-    processed: watch::Sender<u64>,
-    /// The revision of a state that waits for its secrets; 0: none.
-    pending: watch::Sender<u64>,
-    /// Why an existing override is not in use.
-    override_problem: watch::Sender<Option<String>>,
-    /// What the service says of itself; `None`: nothing.
-    health: watch::Sender<health::Health>,
-}
-
-/// An accepted state.
-struct Loaded<T> {
-    value: Arc<T>,
-    revision: u64,
-    /// The keys of the secrets that the value contains.
-    secrets: BTreeSet<Key>,
-    /// The keys that fill fields for secrets although they are not encrypted.
-    plain_secrets: BTreeSet<Key>,
-    /// The keys that give way to another name of their field.
-    shadowed_keys: BTreeSet<Key>,
-    /// By field name, with the parts joined with `/`.
-    sources: BTreeMap<String, Explanation>,
-    /// The fields among them that lower layers have for another variant.
-    unused: BTreeSet<String>,
-    active_override: Option<Arc<Override>>,
 }
 
 /// What keeps a configuration up to date.
@@ -420,132 +387,6 @@ impl<T> Config<T> {
         tokio::time::timeout(timeout, waiting)
             .await
             .unwrap_or(false)
-    }
-}
-
-impl<T> Shared<T> {
-    fn new(first: Loaded<T>) -> Self {
-        warn_of_plain_secrets(first.plain_secrets.iter());
-        Self {
-            values: watch::Sender::new(Arc::clone(&first.value)),
-            processed: watch::Sender::new(first.revision),
-            pending: watch::Sender::new(0),
-            override_problem: watch::Sender::new(None),
-            health: watch::Sender::default(),
-            loaded: ArcSwap::from_pointee(first),
-            rejected: Mutex::new(None),
-            outdated: Mutex::new(None),
-        }
-    }
-
-    /// Upper bound of the time since the state in use was current.
-    fn age(&self, mirror: &Mirror) -> Duration {
-        let outdated = *self.outdated.lock();
-        let since = outdated.map_or(Duration::ZERO, |at| match at {
-            never if never == SystemTime::UNIX_EPOCH => Duration::MAX,
-            at => at.elapsed().unwrap_or_default(),
-        });
-        mirror.age().max(since)
-    }
-
-    /// Records that there is a newer state which is not in use.
-    fn mark_outdated(&self, mirror: &Mirror) {
-        let at = || mirror.superseded().unwrap_or(SystemTime::UNIX_EPOCH);
-        self.outdated.lock().get_or_insert_with(at);
-    }
-
-    fn accept(&self, loaded: Loaded<T>) {
-        let (value, revision) = (Arc::clone(&loaded.value), loaded.revision);
-        // Before the new revision can be reported.
-        let before = self.loaded.load_full();
-        let sources = loaded.sources.iter();
-        let changed: Vec<_> = sources
-            .filter(|(field, source)| before.sources.get(*field) != Some(source))
-            .collect();
-        if before.sources != loaded.sources {
-            let is_staged = |layer: &Layer| matches!(layer, Layer::Role(name) if name == holdfast_model::rollout::ROLE);
-            let by_rollout = changed.iter().any(|(_, source)| is_staged(&source.layer));
-            self.health
-                .send_modify(|health| health.values_changed(by_rollout));
-        }
-        let is_new = (&before.sources, &before.active_override)
-            != (&loaded.sources, &loaded.active_override);
-        self.swap(loaded);
-        *self.rejected.lock() = None;
-        *self.outdated.lock() = None;
-        self.pending.send_replace(0);
-        // The same state arrives again with each new snapshot and each check of the secrets.
-        self.values.send_if_modified(|current| {
-            *current = value;
-            is_new
-        });
-        self.processed.send_replace(revision);
-    }
-
-    /// Applies an override or its end to the same state. The status of newer states does not
-    /// change.
-    fn change_override(&self, loaded: Loaded<T>) {
-        let value = Arc::clone(&loaded.value);
-        self.swap(loaded);
-        self.values.send_replace(value);
-        self.processed.send_modify(|_| {});
-    }
-
-    fn swap(&self, loaded: Loaded<T>) {
-        let active_override = loaded.active_override.clone();
-        warn_of_plain_secrets(
-            loaded
-                .plain_secrets
-                .difference(&self.loaded.load().plain_secrets),
-        );
-        let before = self.loaded.swap(Arc::new(loaded));
-        match active_override {
-            active_override if before.active_override == active_override => {}
-            Some(active_override) => tracing::warn!(
-                signer = active_override.signer(),
-                reason = active_override.reason(),
-                fields = ?active_override.fields(),
-                "an EMERGENCY OVERRIDE is in use"
-            ),
-            None => tracing::warn!("the emergency override is no longer in use"),
-        }
-    }
-
-    fn note_override_problem(&self, problem: Option<&String>) {
-        self.override_problem.send_if_modified(|known| {
-            let is_new = known.as_ref() != problem;
-            if is_new {
-                if let Some(problem) = problem {
-                    tracing::warn!("{problem}");
-                }
-                *known = problem.cloned();
-            }
-            is_new
-        });
-    }
-
-    /// Accepts or rejects a state that comes from no cluster.
-    fn offer(&self, revision: u64, built: Result<Loaded<T>, ConfigError>) {
-        match built {
-            Ok(loaded) => self.accept(loaded),
-            Err(error) => {
-                tracing::warn!(revision, %error, "a configuration change was rejected");
-                self.reject(Rejected { revision, error });
-            }
-        }
-    }
-
-    fn reject(&self, rejected: Rejected) {
-        let revision = rejected.revision;
-        *self.rejected.lock() = Some(rejected);
-        self.pending.send_replace(0);
-        self.processed.send_replace(revision);
-    }
-}
-
-fn warn_of_plain_secrets<'a>(keys: impl Iterator<Item = &'a Key>) {
-    for key in keys {
-        tracing::warn!(%key, "a secret of the settings is stored as plaintext; save a new value for it as a secret");
     }
 }
 
