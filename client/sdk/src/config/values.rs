@@ -74,7 +74,7 @@ impl Client {
     /// plaintext.** A field that is `None` reads back as `None`, even if it has a default.
     ///
     /// **Other keys within the fields are deleted.** A structure leaves the top-level names that it lacks, such as those of a
-    /// newer version. A map, a JSON value or a structure with `flatten` deletes those too. Of two calls at once, the later one
+    /// newer version. A map, an enum, a JSON value or a structure with `flatten` deletes those too. Of two calls at once, the later one
     /// replaces the other as a whole.
     ///
     /// Leased keys and the overrides of nodes and roles stay. So do secrets, unless their field is `None`, or their entry or

@@ -70,6 +70,21 @@ async fn a_structure_leaves_the_names_of_a_newer_version_but_not_its_own() {
 }
 
 #[tokio::test]
+async fn an_enum_leaves_nothing_of_its_earlier_variant() {
+    #[derive(Debug, PartialEq, Deserialize, Serialize)]
+    #[serde(untagged)]
+    enum Storage {
+        Disk { megabytes: u32 },
+        Memory { bytes: u32 },
+    }
+    let cluster = Cluster::start().await;
+    for storage in [Storage::Disk { megabytes: 1 }, Storage::Memory { bytes: 2 }] {
+        cluster.client.put_config("app/", &storage).await.unwrap();
+        assert_eq!(*cluster.open::<Storage>("app/").await.load(), storage);
+    }
+}
+
+#[tokio::test]
 async fn a_prefix_without_its_slash_deletes_only_the_fields_of_the_type() {
     let cluster = Cluster::start().await;
     let client = &cluster.client;

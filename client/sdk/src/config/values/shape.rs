@@ -1,6 +1,6 @@
 //! What the JSON of a caller's value does not tell: what each `null` stands for, and which groups are structures.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, mem::Discriminant};
 
 use holdfast_proto::name;
 use holdfast_seal::field::collecting;
@@ -31,13 +31,20 @@ pub(super) enum Null {
 
 impl Shape {
     /// An error begins with the field that cannot be stored.
-    pub(super) fn of(config: &impl Serialize) -> Result<Self, String> {
+    pub(super) fn of<T: Serialize>(config: &T) -> Result<Self, String> {
         let mut finder = Finder::default();
-        match collecting(|| config.serialize(&mut finder)).0 {
-            Ok(()) => Ok(finder.shape),
-            Err(error) => Err(format!("{}: {error}", finder.path.join("/"))),
+        if let Err(error) = collecting(|| config.serialize(&mut finder)).0 {
+            return Err(format!("{}: {error}", finder.path.join("/")));
         }
+        finder.shape.is_structure &= !is_enum::<T>();
+        Ok(finder.shape)
     }
+}
+
+/// Serde presents the variant of a tagged or an untagged enum as a structure. The discriminant of a structure is one byte, and
+/// that of an enum is an `isize`.
+const fn is_enum<T>() -> bool {
+    size_of::<Discriminant<T>>() > size_of::<Discriminant<()>>()
 }
 
 #[derive(Default)]
