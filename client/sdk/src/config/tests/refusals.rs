@@ -80,6 +80,8 @@ fn a_flattened_option_drops_no_stored_value() {
         // Beside an untagged enum, these errors can be about the enum.
         for keys in [
             json!({"verify@role:web": 0}),
+            json!({"certificate": null}),
+            json!({"verify": null}),
             json!({"verify": "ture", "certificate@node:n1": "d"}),
         ] {
             read::<T>(&with(valid.clone(), &keys), &json!({})).unwrap_err();

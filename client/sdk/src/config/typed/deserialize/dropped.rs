@@ -3,6 +3,8 @@
 //! An untagged enum may pass over a variant, as it does in a file. But a flattened `Option` that discards its error turns a
 //! typing error into `None`, which may switch off TLS.
 
+use holdfast_model::setting::Scalar;
+
 use super::{
     FieldError, Node,
     blame::kind_of,
@@ -15,8 +17,11 @@ pub(super) fn check(trials: &mut Trials<'_>, at: &Path) -> Result<(), FieldError
     let (&position, group) = at.split_last().expect("the root is always used");
     let id = trials.node(at).state.id;
     let is_dropped = trials.tentatively(group, |trials| {
-        // An option does not look at the fields behind one that it refuses. That one may be a default.
-        trials.parts(group).sort_by_key(|part| part.rank == 0);
+        // An option does not look at the fields behind one that it refuses. That one may be a default, or `null`.
+        let is_null = |part: &Node| part.content.scalar() == Some(Scalar::Null);
+        trials
+            .parts(group)
+            .sort_by_key(|part| part.rank == 0 || is_null(part));
         let at = [group, &[trials.position(group, id)]].concat();
         trials.is_read(id) && !is_of_other_variant(trials, &at)
     });
