@@ -394,10 +394,12 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
                 subject: Subject::config(&loader.prefix),
                 place: loader.place.clone(),
                 schema: schema_key,
+                reveals: reason.is_some(),
                 cache: queue.status.subscribe(),
                 mirror: mirror.clone(),
                 shared: Arc::clone(&shared),
             };
+            status_reporter.announce().await;
             tasks.spawn(mirror.supervise(status_reporter.run()));
         }
         let changes = mirror.watch_from(revision);

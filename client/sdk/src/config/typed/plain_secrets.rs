@@ -7,7 +7,9 @@ use std::collections::BTreeSet;
 use aws_lc_rs::digest::{SHA256, digest};
 use holdfast_model::report::ItemKind;
 
-use crate::{Client, FleetEntry, Key, ReadError, ReportItem, Standing, Subject};
+use crate::{
+    Capability, Client, FleetEntry, Key, KeyRange, ReadError, ReportItem, Standing, Subject,
+};
 
 /// The items of a report. Further keys follow when the first ones are encrypted.
 pub(super) fn items(keys: &BTreeSet<Key>) -> impl Iterator<Item = ReportItem> {
@@ -18,14 +20,21 @@ pub(super) fn items(keys: &BTreeSet<Key>) -> impl Iterator<Item = ReportItem> {
     })
 }
 
-/// The keys that every other running reader lists.
-pub(super) async fn listed_by_all(
+/// The keys that this client may reveal, and that every other running reader lists.
+pub(super) async fn readable_by_all(
     client: &Client,
     prefix: &str,
     own_instance: Option<&str>,
     mut keys: BTreeSet<Key>,
 ) -> Result<BTreeSet<Key>, ReadError> {
-    let mut others = reports(client, prefix).await?;
+    let access = client.access();
+    let revealable = access.allowed(Capability::Reveal, KeyRange::prefix(prefix));
+    let (revealable, mut others) = tokio::try_join!(revealable, reports(client, prefix))?;
+    keys.retain(|key| {
+        revealable
+            .iter()
+            .any(|range| range.contains(key.as_bytes()))
+    });
     others.retain(|entry| entry.standing() != Standing::Stale);
     let has_own_name = |entry: &FleetEntry| {
         Some(entry.instance.as_str()) == own_instance

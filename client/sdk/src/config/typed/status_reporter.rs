@@ -23,12 +23,22 @@ pub(super) struct StatusReporter<T> {
     pub(super) place: Place,
     /// The key of the schema that this process uses.
     pub(super) schema: Option<String>,
+    /// Without reveals, it could not read its plain secrets once they are encrypted.
+    pub(super) reveals: bool,
     pub(super) mirror: Mirror,
     pub(super) cache: watch::Receiver<CacheStatus>,
     pub(super) shared: Arc<Shared<T>>,
 }
 
 impl<T: Send + Sync> StatusReporter<T> {
+    /// Waits until the cluster knows this reader, so that no later save encrypts a value that it reads as plain.
+    pub(super) async fn announce(&self) {
+        if self.mirror.is_confirmed() {
+            self.tell();
+            self.reporter.announced().await;
+        }
+    }
+
     pub(super) async fn run(mut self) {
         let mut processed = self.shared.processed.subscribe();
         let mut pending = self.shared.pending.subscribe();
@@ -49,10 +59,7 @@ impl<T: Send + Sync> StatusReporter<T> {
             let report_at = pending_since.map(|since: Instant| since + PENDING_DELAY);
             let wake_at = report_at.filter(|at| *at > now);
             if wake_at.is_none() {
-                self.reporter.tell(match &self.share {
-                    Some(share) => share.record(self.report()),
-                    None => self.report(),
-                });
+                self.tell();
             }
             let changed = tokio::select! {
                 changed = processed.changed() => changed,
@@ -67,6 +74,13 @@ impl<T: Send + Sync> StatusReporter<T> {
                 return;
             }
         }
+    }
+
+    fn tell(&self) {
+        self.reporter.tell(match &self.share {
+            Some(share) => share.record(self.report()),
+            None => self.report(),
+        });
     }
 
     fn report(&self) -> Report {
@@ -123,8 +137,8 @@ impl<T> StatusReporter<T> {
         };
         let all = schema.into_iter().chain(health).chain([rollouts]);
         let loaded = self.shared.loaded.load();
-        all.chain(plain_secrets::items(&loaded.plain_secrets))
-            .collect()
+        let plain_secrets = plain_secrets::items(&loaded.plain_secrets);
+        all.chain(plain_secrets.filter(|_| self.reveals)).collect()
     }
 }
 

@@ -27,6 +27,8 @@ pub(super) struct PendingReport {
     answer: Option<oneshot::Sender<Taken>>,
     /// If it is unchanged: the process whose report it repeats.
     repeats: Option<u64>,
+    /// How long it waits for others.
+    delay: Duration,
 }
 
 /// Why a report was refused, if it was.
@@ -48,6 +50,7 @@ impl PendingReport {
             report,
             answer: None,
             repeats: None,
+            delay: UNCHANGED_DELAY,
         }
     }
 
@@ -96,12 +99,25 @@ impl ReportBatcher {
         }
         let (answer, taken) = oneshot::channel();
         report.answer = Some(answer);
+        report.delay = if self.is_first_of_run(&report) {
+            FIRST_DELAY
+        } else {
+            CHANGED_DELAY
+        };
         let sent = tokio::time::timeout_at(deadline.into(), self.reports.send(report)).await;
         match sent {
             Ok(Ok(())) => Ok(Some(Awaited(taken))),
             Ok(Err(_)) => Err(status::closing()),
             Err(_) => Err(deadline::too_late()),
         }
+    }
+
+    fn is_first_of_run(&self, report: &PendingReport) -> bool {
+        let key = report.report.key(report.identity.clone());
+        self.context.read(|state| {
+            let before = state.fleet().get(&key);
+            before.is_none_or(|before| before.report.run() != report.report.run())
+        })
     }
 
     fn known_run(&self, report: &PendingReport) -> Option<u64> {
@@ -132,19 +148,12 @@ async fn run(context: Arc<NodeContext>, mut reports: mpsc::Receiver<PendingRepor
     }
 }
 
-/// Collects reports until a changed one has waited for [`CHANGED_DELAY`] or an unchanged one for
-/// [`UNCHANGED_DELAY`].
+/// Collects reports until one of them has waited for its delay.
 async fn collect(
     first: PendingReport,
     reports: &mut mpsc::Receiver<PendingReport>,
 ) -> Vec<PendingReport> {
-    let until = |report: &PendingReport| {
-        let pause = match report.answer {
-            Some(_) => CHANGED_DELAY,
-            None => UNCHANGED_DELAY,
-        };
-        Instant::now() + pause
-    };
+    let until = |report: &PendingReport| Instant::now() + report.delay;
     let (mut deadline, mut bytes) = (until(&first), first.bytes());
     let mut batch = vec![first];
     while batch.len() < limits::FLEET_COMMAND_REPORTS && bytes < COMMAND_BYTES {
@@ -210,6 +219,8 @@ fn limit_reached(identity: &str) -> String {
     )
 }
 
+/// How long the first report of a process waits for others. The start of that process waits for it.
+const FIRST_DELAY: Duration = Duration::from_millis(1);
 /// How long a changed report waits for others.
 const CHANGED_DELAY: Duration = Duration::from_millis(200);
 /// How long an unchanged report waits for others.

@@ -97,7 +97,7 @@ impl Store {
     ) -> BTreeSet<Key> {
         match self {
             Self::Cluster { client, .. } if !keys.is_empty() => {
-                let listed = plain_secrets::listed_by_all(client, prefix, own_instance, keys);
+                let listed = plain_secrets::readable_by_all(client, prefix, own_instance, keys);
                 // A later save tries again, and the status names these keys until then.
                 listed.await.unwrap_or_default()
             }
