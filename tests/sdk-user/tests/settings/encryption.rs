@@ -2,14 +2,14 @@
 
 #![allow(dead_code, reason = "most fields only have to be read by serde")]
 
-use std::time::Duration;
+use std::collections::BTreeMap;
 
 use holdfast_client::{Config, Secret, Value};
-use serde::Deserialize;
+use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::json;
 use zeroize::Zeroize;
 
-use crate::{Cluster, TIMEOUT, edit, open, store_with};
+use crate::{Cluster, TIMEOUT, edit, open, remove, store_with};
 
 #[derive(Deserialize)]
 struct App<S = Secret<String>> {
@@ -89,7 +89,6 @@ async fn a_value_that_another_variant_makes_a_secret_is_encrypted_at_once() {
     let config = cluster.open::<Access>("app/").await;
     let other = cluster.client.config::<Access>("app/").instance("other");
     let _other = other.reveal("test").open().await.unwrap();
-    await_report(&cluster, "other").await;
     edit(&config, |it| it["kind"] = json!("Token"))
         .await
         .unwrap();
@@ -105,7 +104,6 @@ async fn an_unchanged_value_stays_plain_while_an_older_version_reads_it() {
     client.put("app/login", login).await.unwrap();
     let old = client.config::<App<String>>("app/").instance("old");
     let old = old.open().await.unwrap();
-    await_report(&cluster, "old").await;
 
     let new = cluster.open::<App>("app/").await;
     let saved = edit(&new, |it| it["login"]["user"] = json!("bob")).await;
@@ -114,15 +112,46 @@ async fn an_unchanged_value_stays_plain_while_an_older_version_reads_it() {
     assert_eq!(plain_secrets(&new), ["app/licence", "app/login"]);
 }
 
-async fn await_report(cluster: &Cluster, instance: &str) {
-    let reported = tokio::time::timeout(TIMEOUT, async {
-        loop {
-            let fleet = cluster.client.fleet().list("app/").await.unwrap();
-            if fleet.entries.iter().any(|it| it.instance == instance) {
-                return;
-            }
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    });
-    reported.await.unwrap();
+#[tokio::test]
+async fn a_value_stays_plain_while_another_instance_does_not_reveal() {
+    let cluster = Cluster::start().await;
+    cluster.client.put("app/licence", "L").await.unwrap();
+    let other = cluster.client.config::<App>("app/").instance("other");
+    let _other = other.open().await.unwrap();
+
+    let config = cluster.open::<App>("app/").await;
+    edit(&config, |it| it["minutes"] = json!(5)).await.unwrap();
+    assert_eq!(plain_secrets(&config), ["app/licence"]);
+}
+
+#[tokio::test]
+async fn a_value_that_only_moves_is_encrypted_once_no_older_version_reads_it() {
+    #[derive(Deserialize)]
+    struct Logins<S> {
+        list: Vec<Login<S>>,
+        map: BTreeMap<String, Login<S>>,
+    }
+    async fn move_beside<S: DeserializeOwned + Send + Sync + 'static>() -> Vec<String> {
+        let cluster = Cluster::start().await;
+        let client = &cluster.client;
+        let [ann, bob] = ["ann", "bob"].map(|user| json!({"user": user, "password": user}));
+        let logins = json!({"list": [ann, bob], "map": {"first": ann}});
+        client.put_config("app/", &logins).await.unwrap();
+        let other = client.config::<Logins<S>>("app/").instance("other");
+        let other = other.reveal("test").open().await.unwrap();
+
+        let new = cluster.open::<Logins<Secret<String>>>("app/").await;
+        let saved = edit(&new, |it| {
+            it["list"].as_array_mut().unwrap().reverse();
+            it["map"]["second"] = remove(&mut it["map"], "first");
+        });
+        assert!(other.wait_for(saved.await.unwrap().revision, TIMEOUT).await);
+        assert_eq!(other.load().list[0].user, "bob");
+        assert_eq!(new.load().list[0].password.expose(), "bob");
+        assert_eq!(new.load().map["second"].password.expose(), "ann");
+        plain_secrets(&new)
+    }
+    let plain = ["app/list", "app/map/second/password"];
+    assert_eq!(move_beside::<String>().await, plain);
+    assert_eq!(move_beside::<Secret<String>>().await, [""; 0]);
 }

@@ -128,5 +128,5 @@ async fn a_save_does_not_take_the_secret_that_another_node_needs() {
     store.put_secret("token@node:n2", "hunter2");
     let config = at::<Login>(&store, "n1");
     let switched = edit(&config, |it| *it = json!({"type": "Off"}));
-    assert_refused(switched.await, "the node n2 has other values");
+    assert_refused(switched.await, "token: the node n2 has other values");
 }

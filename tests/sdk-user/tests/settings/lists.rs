@@ -142,6 +142,33 @@ async fn any_save_encrypts_a_plain_list_with_secrets() {
 }
 
 #[tokio::test]
+async fn a_misspelled_secret_in_an_item_is_refused() {
+    #[expect(dead_code, reason = "it only has to be read by serde")]
+    #[derive(Deserialize)]
+    struct Optional {
+        url: String,
+        token: Option<Secret<String>>,
+    }
+    #[derive(Deserialize)]
+    #[serde(tag = "kind")]
+    enum Tagged<T> {
+        On(T),
+    }
+    async fn misspell<T: DeserializeOwned + Send + Sync + 'static>() {
+        let keys = json!({"kind": "On", "hooks": [], "mail/password": "plain"});
+        let config = open::<T>(&store_with(keys));
+        for name in ["tokn", "password"] {
+            let items = json!([{"kind": "On", "url": "a", name: "hunter2"}]);
+            let saved = edit(&config, |it| it["hooks"] = items).await;
+            assert_refused(saved, &format!("hooks.0.{name}: the service would not use"));
+        }
+    }
+    misspell::<Settings<Tagged<Optional>>>().await;
+    misspell::<Flat<Settings<Tagged<Optional>>>>().await;
+    misspell::<Tagged<Settings<Tagged<Optional>>>>().await;
+}
+
+#[tokio::test]
 async fn a_version_without_the_field_hides_its_secrets_and_keeps_them() {
     async fn sort<T: DeserializeOwned + Send + Sync + 'static>() {
         let store = store_with_two_hooks().await;

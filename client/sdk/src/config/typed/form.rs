@@ -5,10 +5,11 @@
 //! 2. It finds the [`difference`] between the settings that were given and those that came back. Placeholders among
 //!    the changes stand for the values that are [`kept`].
 //! 3. It applies that to the keys in memory, as a [`draft`]. The type shows which new values are secrets: see [`outcome`].
-//! 4. It reads the draft as the configuration would, and checks that each new value has arrived: see [`reading`]. It does
+//! 4. It reads the draft as the configuration would, and checks that each new value has arrived: see [`arrival`]. It does
 //!    the same for other [`places`].
 //! 5. It writes the draft in one transaction, unless the keys have changed meanwhile: see [`store`].
 
+mod arrival;
 mod config_editor;
 mod difference;
 mod draft;

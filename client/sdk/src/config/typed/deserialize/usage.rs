@@ -92,8 +92,9 @@ struct Attempt {
 }
 
 impl Survey {
-    fn visit(&mut self, entries: &mut Entries, trials: &mut Trials<'_>, at: &Path, in_list: bool) {
-        let needs_trial = self.inquiry == Inquiry::All && !in_list;
+    fn visit(&mut self, entries: &mut Entries, trials: &mut Trials<'_>, at: &Path, is_item: bool) {
+        // The type reads every item of a list, but perhaps not every field of an item.
+        let needs_trial = self.inquiry == Inquiry::All && !is_item;
         let usage = if needs_trial || self.stored.may_contain(trials.node(at)) {
             self.usage(trials, at)
         } else {
@@ -108,18 +109,18 @@ impl Survey {
         if !has_parts || !matches!(usage, Usage::Plain | Usage::Discarded) {
             return;
         }
-        let in_list = in_list || !node.content.is_group();
+        let is_item = !node.content.is_group();
         if self.stored.is_valid() {
             for position in 0..node.content.parts().len() {
-                self.visit_part(entries, trials, &[at, &[position]].concat(), in_list);
+                self.visit_part(entries, trials, &[at, &[position]].concat(), is_item);
             }
         } else {
             for part in trials.ids(at) {
-                self.visit_anew(entries, trials, at, part, in_list);
+                self.visit_anew(entries, trials, at, part, is_item);
             }
         }
         let Ok(()) = entries.visit_each(trials, at, |entries, trials, entry| {
-            self.visit_anew(entries, trials, at, entry, in_list);
+            self.visit_anew(entries, trials, at, entry, is_item);
             Ok::<_, Infallible>(())
         });
     }
@@ -130,10 +131,10 @@ impl Survey {
         entries: &mut Entries,
         trials: &mut Trials<'_>,
         at: &Path,
-        in_list: bool,
+        is_item: bool,
     ) {
         if trials.node(at).state.inquiry.is_some() {
-            self.visit(entries, trials, at, in_list);
+            self.visit(entries, trials, at, is_item);
         }
     }
 
@@ -144,7 +145,7 @@ impl Survey {
         trials: &mut Trials<'_>,
         group: &Path,
         part: Id,
-        in_list: bool,
+        is_item: bool,
     ) {
         let position = trials.position(group, part);
         if trials.parts(group)[position].state.inquiry.is_none() {
@@ -158,7 +159,7 @@ impl Survey {
         let mut survey = Self { stored, ..*self };
         // A map may have sorted its entries.
         let at = [group, &[trials.position(group, part)]].concat();
-        survey.visit_part(entries, trials, &at, in_list);
+        survey.visit_part(entries, trials, &at, is_item);
         self.explained = survey.explained;
     }
 

@@ -1,6 +1,9 @@
 //! Makes the forms of a configuration, and decides what a save or an undo writes.
 
-use std::sync::{Arc, atomic::Ordering};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, atomic::Ordering},
+};
 
 use holdfast_model::{
     layer::NO_SETTINGS,
@@ -41,6 +44,8 @@ pub(super) struct Prepared {
     pub(super) draft: Keys,
     /// How the type reads the draft, at the place of the form.
     reading: Reading,
+    /// The old and the new key of each plain value that has moved behind its placeholder.
+    plain_moves: Vec<(Key, Key)>,
 }
 
 impl<T> Editor<T> {
@@ -128,10 +133,14 @@ impl<T: DeserializeOwned> Editor<T> {
         let read = |keys: &Keys| self.read(keys, &place);
         let check = |keys: &Keys| self.check(&stored, keys, &place);
         let (draft, reading) = outcome::of(start, &form.settings, changes, &read, &check)?;
+        let keys =
+            |(from, to): &(Vec<_>, Vec<_>)| before.key(from).cloned().zip(reading.key(to).cloned());
+        let plain_moves = kept.plain_moves().iter().filter_map(keys).collect();
         Ok(Prepared {
             stored,
             draft,
             reading,
+            plain_moves,
         })
     }
 
@@ -153,10 +162,7 @@ impl<T: DeserializeOwned> Editor<T> {
     /// The draft with its unchanged plain secrets encrypted. `None`: it has none, or all must stay.
     async fn encrypted(&self, prepared: &Prepared, place: &Place) -> Option<Keys> {
         let (loader, draft) = (&self.loader, &prepared.draft);
-        let mut keys = prepared.reading.plain_secrets();
-        keys.retain(|key| !draft.is_leased(key));
-        let instance = loader.place.instance.as_deref();
-        let keys = self.store.may_encrypt(&loader.prefix, instance, keys).await;
+        let keys = self.keys_to_encrypt(prepared).await;
         if keys.is_empty() {
             return None;
         }
@@ -171,6 +177,20 @@ impl<T: DeserializeOwned> Editor<T> {
         let encrypted = Draft::new(start, &secrets).encrypt(&keys).ok()?;
         self.check(&prepared.stored, &encrypted, place).ok()?;
         Some(encrypted)
+    }
+
+    /// Other readers know a value that has moved by its old key.
+    async fn keys_to_encrypt(&self, prepared: &Prepared) -> BTreeSet<Key> {
+        let mut keys = prepared.reading.plain_secrets();
+        keys.retain(|key| !prepared.draft.is_leased(key));
+        let mut old_keys = BTreeMap::from_iter(keys.iter().map(|key| (key.clone(), key.clone())));
+        old_keys.extend((prepared.plain_moves.iter()).map(|(old, new)| (new.clone(), old.clone())));
+
+        let (prefix, instance) = (&self.loader.prefix, self.loader.place.instance.as_deref());
+        let asked = old_keys.values().cloned().collect();
+        let allowed = self.store.may_encrypt(prefix, instance, asked).await;
+        keys.retain(|key| allowed.contains(&old_keys[key]));
+        keys
     }
 
     /// The keys of an earlier revision, as the next one.

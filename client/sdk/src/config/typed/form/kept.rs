@@ -1,6 +1,7 @@
 //! The stored values that the placeholders in changed settings stand for, and how lists with secrets are written.
 //!
-//! A value that was stored or read as a secret is always written as one. So no form can move it to a field that shows it.
+//! A value that was stored or read as a secret is written as one, so no form can move it to a field that shows it. Only a plain
+//! value that moves from one field for a secret to another stays plain here: an older version may still read it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +12,7 @@ use holdfast_model::{
 use serde_json::Value as Json;
 
 use super::{
-    FieldPath, Form, SaveError,
+    FieldPath, Fields, Form, SaveError,
     difference::{Change, SecretFields},
     draft::check_size,
     index::Name,
@@ -34,6 +35,8 @@ pub(super) struct Kept {
     /// By the text of their placeholders.
     values: BTreeMap<String, Parted>,
     moves: Moves,
+    /// The old and the new field of each placeholder whose value was stored without any encryption.
+    plain_moves: Vec<(Vec<String>, Vec<String>)>,
     /// The lists that are secrets already.
     packed: BTreeSet<Key>,
 }
@@ -45,6 +48,8 @@ struct Parted {
     json: Json,
     /// By their paths within the value. An empty path is the whole value.
     secrets: BTreeMap<Vec<String>, Secret>,
+    /// The paths of the placeholders whose values were stored without any encryption.
+    plain: Fields,
 }
 
 impl Kept {
@@ -84,7 +89,14 @@ impl Kept {
             // The fields of a group outside of lists need several keys.
             let value =
                 value.filter(|it| !it.json.is_object() || before.list_above(from).is_some());
-            let value = value.ok_or_else(|| refused(UNREADABLE))?;
+            let mut value = value.ok_or_else(|| refused(UNREADABLE))?;
+            if before
+                .key(from)
+                .is_some_and(|key| !stored.entries[key].is_secret())
+            {
+                value.plain.insert(Vec::new());
+                kept.plain_moves.push((from.clone(), to.clone()));
+            }
             kept.values.insert(text.to_owned(), value);
             moves.push((from.clone(), to));
         }
@@ -98,12 +110,17 @@ impl Kept {
         Self {
             values: BTreeMap::new(),
             moves: Moves::default(),
+            plain_moves: Vec::new(),
             packed: packed.map(|(key, _)| key.clone()).collect(),
         }
     }
 
     pub(super) fn moves(&self) -> &Moves {
         &self.moves
+    }
+
+    pub(super) fn plain_moves(&self) -> &[(Vec<String>, Vec<String>)] {
+        &self.plain_moves
     }
 
     /// Whether a value contains one of the placeholders.
@@ -124,7 +141,17 @@ impl Kept {
         for field in within.take_while(|it| it.starts_with(&name.field)) {
             value.take_secret(&field[name.field.len()..]);
         }
-        let write = value.into_write(self.packed.contains(&name.key));
+        let was_packed = self.packed.contains(&name.key);
+        let is_unchanged = |at: &Vec<String>| {
+            value.plain.contains(at) && secrets.contains(&[&name.field[..], at].concat())
+        };
+        let stays_plain = !was_packed && value.secrets.keys().all(is_unchanged);
+        let write = match value.into_write(was_packed) {
+            Some(Write::Secret(secret)) if stays_plain => {
+                secret::to_value(&list::bare(secret)).map(Write::Plain)
+            }
+            write => write,
+        };
         let write = write.ok_or_else(|| SaveError::at(&name.field, UNREADABLE))?;
         check_size(&name.field, write.size())?;
         Ok(write)
@@ -134,13 +161,16 @@ impl Kept {
     fn resolve(&self, value: &Json) -> Parted {
         let mut whole = Parted {
             json: value.clone(),
-            secrets: BTreeMap::new(),
+            ..Parted::default()
         };
         for (at, text) in placeholder::find(value, &[]) {
             let place = whole.json.pointer_mut(&list::pointer(&at));
             if let (Some(place), Some(part)) = (place, self.values.get(text).cloned()) {
                 *place = part.json;
                 whole.add_secrets(&at, part.secrets);
+                if !part.plain.is_empty() {
+                    whole.plain.insert(at);
+                }
             }
         }
         whole
@@ -165,8 +195,8 @@ impl Parted {
             }
         };
         Some(Self {
-            json: Json::Null,
             secrets: [(Vec::new(), secret)].into(),
+            ..Self::default()
         })
     }
 

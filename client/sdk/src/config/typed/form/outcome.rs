@@ -4,7 +4,7 @@
 use serde_json::Value as Json;
 
 use super::{
-    FieldPath, Fields, SaveError,
+    FieldPath, Fields, SaveError, arrival,
     difference::{Change, SecretFields},
     draft::{Draft, Start},
     placeholder,
@@ -55,9 +55,7 @@ pub(super) fn of(
     };
     if after.fits {
         start.kept.moves().check_arrived(&after)?;
-        for Change { field, value } in &changes {
-            (value.iter()).try_for_each(|value| after.check_arrived(field, value, start.before))?;
-        }
+        arrival::check(start, &changes, &after)?;
     }
     check(&draft)?;
     Ok((draft, after))

@@ -48,11 +48,22 @@ pub(super) fn check<T: DeserializeOwned>(
             && let Some(error) = rejection(loader.check(&place, &view, &secrets))
             && rejection(loader.check(&place, &stored.view(), &stored.revealed(reveals))).is_none()
         {
-            let message = format!("{name} has other values, and would reject this change: {error}");
-            return Err(SaveError::at(&[], message));
+            return Err(refusal_by(&name, &error));
         }
     }
     Ok(())
+}
+
+fn refusal_by(place: &str, error: &ConfigError) -> SaveError {
+    let (field, why) = match error.field_error() {
+        Some(error) => (
+            error.path().map(str::to_owned).collect(),
+            error.message().to_owned(),
+        ),
+        None => (Vec::new(), error.to_string()),
+    };
+    let message = format!("{place} has other values, and would reject this change: {why}");
+    SaveError::at(&field, message)
 }
 
 fn layers_of(prefix: &str, keys: &Keys) -> BTreeSet<Layer> {

@@ -1,4 +1,4 @@
-//! How a type has read a state of the prefix: what a form shows of it, and whether a new value has arrived.
+//! How a type has read a state of the prefix: what a form shows of it, and where each value comes from.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use holdfast_model::{
 use holdfast_proto::name::decode_or_keep;
 use serde_json::{Map, Value as Json};
 
-use super::{FieldPath, Fields, SaveError, difference::SecretFields, placeholder};
+use super::{FieldPath, Fields, difference::SecretFields, placeholder};
 use crate::{
     Chosen, Key, Layer, Secret,
     config::typed::{
@@ -228,33 +228,8 @@ impl Reading {
         spellings
     }
 
-    /// Fails unless the type reads each part of a value that was written, and the secrets among them are stored as secrets.
-    pub(super) fn check_arrived(
-        &self,
-        field: &FieldPath,
-        value: &Json,
-        before: &Self,
-    ) -> Result<(), SaveError> {
-        let node = self.node(field);
-        let is_sealed = node.is_some_and(|node| matches!(node.content, Content::Secret(_)));
-        match (self.usage(field), node, value) {
-            (Usage::Secret, ..) if is_sealed => Ok(()),
-            (Usage::Secret | Usage::Unknown, ..) => Err(SaveError::at(field, UNCLEAR)),
-            (_, Some(node), _) if self.is_leased(node) => Err(SaveError::at(field, LEASED)),
-            (Usage::Plain | Usage::Discarded, _, Json::Null) => Ok(()),
-            (Usage::Plain | Usage::Discarded, _, Json::Object(parts)) if !parts.is_empty() => {
-                let mut parts = parts.iter();
-                parts.try_for_each(|(name, part)| {
-                    self.check_arrived(&[field, std::slice::from_ref(name)].concat(), part, before)
-                })
-            }
-            (Usage::Plain, Some(node), _) => check_items(node, field, before.settings()),
-            _ => Err(SaveError::at(field, NOT_READ)),
-        }
-    }
-
     /// That of the field, unless the type does not look into a group above it.
-    fn usage(&self, field: &FieldPath) -> Usage {
+    pub(super) fn usage(&self, field: &FieldPath) -> Usage {
         let mut node = &self.settings;
         for name in field {
             let is_open = matches!(node.state.usage, Usage::Plain | Usage::Discarded);
@@ -279,7 +254,7 @@ impl Reading {
     }
 
     /// Whether only leased keys have set it.
-    fn is_leased(&self, node: &Node) -> bool {
+    pub(super) fn is_leased(&self, node: &Node) -> bool {
         match (&node.origin, node.content.parts()) {
             (Origin::Path(_), parts @ [_, ..]) => parts.iter().all(|part| self.is_leased(part)),
             _ => self.source(node).is_some_and(|it| it.entry.lease.is_some()),
@@ -365,29 +340,6 @@ fn show_ignored(node: &Node, field: &FieldPath) -> Json {
     }
 }
 
-/// Fails unless each secret within a list is stored as one.
-fn check_items(node: &Node, field: &FieldPath, before: &Node) -> Result<(), SaveError> {
-    let parts = node.content.parts().iter();
-    for part in parts.filter(|part| part.origin != Origin::Absent) {
-        let field = below(field, part);
-        match part.state.usage {
-            _ if matches!(part.content, Content::Secret(_)) => {}
-            Usage::Secret | Usage::DiscardedSecret | Usage::Unknown => {
-                return Err(SaveError::at(&field, UNCLEAR));
-            }
-            // Items keep the fields of a newer version. A name that was not stored is a mistake.
-            Usage::Ignored if has_name(before, &part.name) => {}
-            Usage::Ignored => return Err(SaveError::at(&field, NOT_READ)),
-            Usage::Plain | Usage::Discarded => check_items(part, &field, before)?,
-        }
-    }
-    Ok(())
-}
-
-fn has_name(node: &Node, name: &str) -> bool {
-    node.name == name || node.content.parts().iter().any(|part| has_name(part, name))
-}
-
 fn to_json(node: &Node) -> Json {
     let parsed = node.state.parsed.clone().map(Content::Scalar);
     match parsed.as_ref().unwrap_or(&node.content) {
@@ -413,12 +365,6 @@ fn part<'a>(group: &'a Node, name: &str) -> Option<&'a Node> {
     fields.get(position).filter(|field| field.name == name)
 }
 
-fn below(field: &FieldPath, part: &Node) -> Vec<String> {
+pub(super) fn below(field: &FieldPath, part: &Node) -> Vec<String> {
     [field, std::slice::from_ref(&part.name)].concat()
 }
-
-const UNCLEAR: &str = "the type of the settings does not tell whether this value is a secret; give its variants a tag, or its secret a name of its own";
-const NOT_READ: &str =
-    "the service would not use this value; check its name, and the fields that belong with it";
-const LEASED: &str =
-    "a running program has set this value for as long as its lease lasts; change it there";
