@@ -57,7 +57,7 @@ impl Selector {
         match layer {
             Layer::Default => Some(0),
             Layer::Role(name) if name == EMPTY_ROLE => Some(1),
-            Layer::Cluster => Some(2),
+            Layer::Cluster => Some(CLUSTER_RANK),
             Layer::Role(name) if name == IMPORT_ROLE => None,
             Layer::Role(name) if is_canary && name == rollout::ROLE => Some(3),
             Layer::Role(name) => Some(4 + self.roles.iter().position(|role| role == name)?),
@@ -72,6 +72,8 @@ impl Selector {
     }
 }
 
+/// The [priority](Selector::rank) of the keys for the whole cluster.
+pub const CLUSTER_RANK: usize = 2;
 /// The [priority](Selector::rank) of environment variables: above all keys, and below an emergency override.
 pub const ENVIRONMENT_RANK: usize = usize::MAX - 1;
 

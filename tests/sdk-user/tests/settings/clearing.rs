@@ -138,6 +138,24 @@ async fn a_field_whose_lower_layer_is_incomplete_is_not_cleared() {
 }
 
 #[tokio::test]
+async fn null_switches_off_a_flattened_option_that_has_defaults() {
+    #[derive(Deserialize)]
+    struct Flat {
+        #[serde(flatten)]
+        login: Option<Login>,
+    }
+    let store = MemoryStore::new();
+    let builder = store
+        .config::<Flat>("")
+        .defaults(json!({"user": "ann", "password": "p"}));
+    let config = builder.allow_empty_start().open_blocking().unwrap();
+    edit(&config, |it| *it = json!({"user": null, "password": null}))
+        .await
+        .unwrap();
+    assert!(config.load().login.is_none());
+}
+
+#[tokio::test]
 async fn a_removed_entry_loses_all_layers() {
     let store =
         store_with(json!({"a": 1, "a@role:web": 2, "a@node:n1": 3, "a@node:n2": 4, "b": 5}));

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use holdfast_client::{Config, Secret, Value};
 use serde::{Deserialize, de::DeserializeOwned};
-use serde_json::json;
+use serde_json::{Value as Json, json};
 use zeroize::Zeroize;
 
 use crate::{Cluster, TIMEOUT, edit, open, remove, store_with};
@@ -141,11 +141,19 @@ async fn a_value_that_only_moves_is_encrypted_once_no_older_version_reads_it() {
         let other = other.reveal("test").open().await.unwrap();
 
         let new = cluster.open::<Logins<Secret<String>>>("app/").await;
-        let saved = edit(&new, |it| {
+        let change = |it: &mut Json| {
             it["list"].as_array_mut().unwrap().reverse();
             it["map"]["second"] = remove(&mut it["map"], "first");
-        });
-        assert!(other.wait_for(saved.await.unwrap().revision, TIMEOUT).await);
+        };
+        let revision = edit(&new, change).await.unwrap().revision;
+        new.undo(&new.form().await.unwrap(), revision - 1, "")
+            .await
+            .unwrap();
+        // A load balancer may bring the form of one version to the other.
+        let mut form = other.form().await.unwrap();
+        change(&mut form.settings);
+        let revision = new.save(&form, "").await.unwrap().revision;
+        assert!(other.wait_for(revision, TIMEOUT).await);
         assert_eq!(other.load().list[0].user, "bob");
         assert_eq!(new.load().list[0].password.expose(), "bob");
         assert_eq!(new.load().map["second"].password.expose(), "ann");

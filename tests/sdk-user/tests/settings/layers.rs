@@ -90,6 +90,74 @@ async fn the_variant_of_one_node_leaves_that_of_the_others() {
 }
 
 #[tokio::test]
+async fn a_node_that_replaces_its_own_variant_leaves_the_secrets_of_the_cluster() {
+    #[derive(Deserialize)]
+    #[serde(tag = "kind")]
+    #[allow(dead_code, reason = "serde reads the fields")]
+    enum Auth {
+        Ldap {
+            host: String,
+            password: Option<Secret<String>>,
+        },
+        Oidc {
+            host: String,
+        },
+    }
+    #[derive(Deserialize)]
+    #[allow(dead_code, reason = "serde reads the fields")]
+    enum Extra {
+        Off,
+        Token(Secret<String>),
+        Port { number: u16 },
+    }
+    for own in [&["kind"][..], &["kind", "host"]] {
+        let store = store_with(json!({"kind": "Ldap", "host": "Ldap"}));
+        store.put_secret("password", "hunter2");
+        store.put_all(own.iter().map(|field| (format!("{field}@node:n1"), "Ldap")));
+        let config = at::<Auth>(&store, "n1");
+        edit(&config, |it| *it = json!({"kind": "Oidc", "host": "mine"}))
+            .await
+            .unwrap();
+        assert!(matches!(*config.load(), Auth::Oidc { .. }));
+        let other = at::<Auth>(&store, "n2").load_full();
+        assert!(matches!(
+            *other,
+            Auth::Ldap {
+                password: Some(_),
+                ..
+            }
+        ));
+    }
+    // The cluster has the tag, so its variant changes although the node has another text.
+    let store = store_with(json!({"kind": "Ldap", "host": "all", "host@node:n1": "own"}));
+    store.put_secret("password", "hunter2");
+    let config = at::<Auth>(&store, "n1");
+    edit(&config, |it| *it = json!({"kind": "Oidc", "host": "mine"}))
+        .await
+        .unwrap();
+    store.put("kind", "Ldap");
+    let other = at::<Auth>(&store, "n2").load_full();
+    assert!(matches!(*other, Auth::Ldap { password: None, .. }));
+
+    for new in [json!("Off"), json!({"Token": "hunter2"})] {
+        for (cluster, is_shared) in [
+            (json!({"extra/Port/number": 1}), true),
+            (json!({"extra": "Off"}), false),
+        ] {
+            let store = store_with(cluster);
+            store.put("extra/Port/number@node:n1", 2);
+            let config = at::<BTreeMap<String, Extra>>(&store, "n1");
+            edit(&config, |it| it["extra"] = new.clone()).await.unwrap();
+            assert!(!matches!(config.load()["extra"], Extra::Port { .. }));
+            let other = at::<BTreeMap<String, Extra>>(&store, "n2").load_full();
+            let has_token = matches!(other["extra"], Extra::Token(_));
+            assert!(!matches!(other["extra"], Extra::Port { .. }));
+            assert_eq!(has_token, is_shared && new.is_object());
+        }
+    }
+}
+
+#[tokio::test]
 async fn the_keys_of_an_earlier_variant_never_come_back() {
     let has_token =
         |config: &Config<Storages>| matches!(config.load()["a"], Storage::Cloud { token: Some(_) });

@@ -155,7 +155,7 @@ async fn a_misspelled_secret_in_an_item_is_refused() {
         On(T),
     }
     async fn misspell<T: DeserializeOwned + Send + Sync + 'static>() {
-        let keys = json!({"kind": "On", "hooks": [], "mail/password": "plain"});
+        let keys = json!({"kind": "On", "hooks": [{"kind": "On", "url": "a", "password": "of a newer version"}]});
         let config = open::<T>(&store_with(keys));
         for name in ["tokn", "password"] {
             let items = json!([{"kind": "On", "url": "a", name: "hunter2"}]);
@@ -166,6 +166,35 @@ async fn a_misspelled_secret_in_an_item_is_refused() {
     misspell::<Settings<Tagged<Optional>>>().await;
     misspell::<Flat<Settings<Tagged<Optional>>>>().await;
     misspell::<Tagged<Settings<Tagged<Optional>>>>().await;
+}
+
+#[tokio::test]
+async fn a_form_shows_the_items_behind_an_invalid_one() {
+    async fn repair<T: DeserializeOwned + Send + Sync + 'static>() {
+        let items = json!([{"url": [], "token": "hunter2"}, {"url": [], "token": "hunter2"}, {"url": "c", "token": "hunter2"}]);
+        let store = store_with(json!({"hooks": items}));
+        let editor = store.config::<T>("").reveal("test").editor().unwrap();
+        let mut form = editor.form().await.unwrap();
+        assert_eq!(form.settings["hooks"][2]["url"], "c");
+        assert!(!json!(form).to_string().contains("hunter2"));
+        for position in 0..2 {
+            form.settings["hooks"][position]["url"] = json!("repaired");
+        }
+        editor.save(&form, "").await.unwrap();
+        assert_eq!(
+            tokens(&open::<Settings<Hook>>(&store).load())[1],
+            "repaired=hunter2"
+        );
+    }
+    repair::<Settings<Hook>>().await;
+    repair::<Flat<Settings<Hook>>>().await;
+
+    let store = store_with(json!({"pair": [[], "hunter2"]}));
+    let editor = store
+        .config::<BTreeMap<String, (String, Secret<String>)>>("")
+        .editor();
+    let form = editor.unwrap().form().await.unwrap();
+    assert!(!json!(form).to_string().contains("hunter2"));
 }
 
 #[tokio::test]
@@ -282,6 +311,16 @@ async fn a_rounded_number_in_a_changed_list_or_a_renamed_entry_keeps_its_value()
     let renamed = edit_rounded(&config, |it| it["new"] = remove(it, "old"));
     renamed.await.unwrap();
     assert_eq!(config.load()["new"].id, ids[0]);
+}
+
+#[tokio::test]
+async fn a_large_number_that_is_stored_as_text_stays_text() {
+    let store = store_with(json!({"hooks": [{"id": "1152921504606846977"}, {"id": "7"}]}));
+    let config = open::<Settings<BTreeMap<String, u64>>>(&store);
+    edit_rounded(&config, |it| it["hooks"][1]["id"] = json!(8))
+        .await
+        .unwrap();
+    assert_eq!(config.load().hooks[0]["id"], 1_152_921_504_606_846_977);
 }
 
 #[tokio::test]

@@ -6,6 +6,7 @@
 #[path = "../../../../client/sdk/src/config/tests/family.rs"]
 mod family;
 
+mod aliases;
 mod clearing;
 mod cluster;
 mod derives;

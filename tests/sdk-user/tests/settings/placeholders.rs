@@ -150,6 +150,10 @@ async fn a_placeholder_is_not_copied_mangled_or_moved_to_another_field() {
     for mangled in [
         "<holdfast secret: providers.a.password>x",
         "<holdfast secret",
+        "<holdfast se",
+        "<holdfast&nbsp;secret:&nbsp;providers.a.password>",
+        "<holdfastsecret:providers.a.password>",
+        "%253Choldfast%2520secret%253A%2520providers.a.password%253E",
         "&lt;holdfast secret: providers.a.password&gt;",
         "<holdfast secret: providers.a.url>",
     ] {

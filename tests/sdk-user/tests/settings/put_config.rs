@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_client::{KeyRange, PutOptions, RangeOptions, WriteError};
+use holdfast_client::{KeyRange, PutOptions, RangeOptions, Secret, WriteError};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
@@ -81,6 +81,19 @@ async fn an_enum_leaves_nothing_of_its_earlier_variant() {
     for storage in [Storage::Disk { megabytes: 1 }, Storage::Memory { bytes: 2 }] {
         cluster.client.put_config("app/", &storage).await.unwrap();
         assert_eq!(*cluster.open::<Storage>("app/").await.load(), storage);
+    }
+
+    #[derive(Debug, PartialEq, Deserialize, Serialize)]
+    enum Login {
+        Token(Secret<String>),
+        Guest { name: Option<String> },
+    }
+    for login in [
+        Login::Token(Secret::new("hunter2".to_owned())),
+        Login::Guest { name: None },
+    ] {
+        cluster.client.put_config("login/", &login).await.unwrap();
+        assert_eq!(*cluster.open::<Login>("login/").await.load(), login);
     }
 }
 

@@ -134,7 +134,9 @@ async fn times<T: DeserializeOwned + Send + Sync + 'static>(
         let mut began = Instant::now();
         let mut lap = || std::mem::replace(&mut began, Instant::now()).elapsed();
 
-        let config: Config<T> = client.config(prefix).reveal("a measurement").open().await?;
+        // As a new process would be.
+        let builder = client.config(prefix).instance(format!("round-{round}"));
+        let config: Config<T> = builder.reveal("a measurement").open().await?;
         let open = lap();
         let written = client
             .put(format!("{prefix}round"), Value::Integer(0))

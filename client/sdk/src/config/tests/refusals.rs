@@ -103,6 +103,37 @@ fn a_flattened_option_drops_no_stored_value() {
 }
 
 #[test]
+fn an_option_that_lacks_a_tag_or_an_outer_field_drops_no_stored_value() {
+    #[derive(Debug, Deserialize)]
+    #[serde(tag = "kind")]
+    #[expect(dead_code, reason = "it only has to be read by serde")]
+    enum Tagged {
+        Off,
+        On(Tls),
+    }
+    #[derive(Debug, Deserialize)]
+    #[expect(dead_code, reason = "it only has to be read by serde")]
+    struct Outer {
+        port: u16,
+        #[serde(flatten)]
+        tls: Tls,
+    }
+    fn assert_misses<T: Debug + DeserializeOwned + Send + Sync + 'static>(field: &str) {
+        let tls = json!({"certificate": "c", "verify": true});
+        for more in [json!({}), json!({"typo": "On"}), json!({field: null})] {
+            let error = read::<Flat<Option<T>>>(&with(tls.clone(), &more), &json!({})).unwrap_err();
+            assert!(
+                error.starts_with(&format!("{field}: it is missing")),
+                "{error}"
+            );
+        }
+        read::<Flat<Option<T>>>(&json!({"unknown": 1}), &json!({})).unwrap();
+    }
+    assert_misses::<Tagged>("kind");
+    assert_misses::<Outer>("port");
+}
+
+#[test]
 fn a_flattened_option_beside_a_map_or_within_an_entry_drops_no_stored_value() {
     let keys = json!({"certificate": "c", "verify": "ture", "other": 1});
     read::<Both<Option<Tls>, Rest>>(&keys, &json!({})).unwrap_err();

@@ -89,6 +89,12 @@ pub(super) struct State {
     pub(super) usage: Usage,
     /// It is an entry of a map, and no field of a structure. [`survey`] finds that out with [`Inquiry::All`].
     pub(super) is_entry: bool,
+    /// The names and aliases of all fields of its structure, if serde has told them.
+    field_names: Option<&'static [&'static str]>,
+    /// The own name of its field, if it is stored under an alias. [`survey`] finds that out with [`Inquiry::All`].
+    pub(super) own_name: Option<&'static str>,
+    /// That alias, once the node has got its own name.
+    pub(super) alias: Option<String>,
     /// The further names under which this field is stored, since its type has aliases.
     pub(super) other_names: Vec<String>,
     /// The keys with such a name, by their fields, that have given way to its own name in the same layer.

@@ -9,6 +9,7 @@
 //!    the same for other [`places`].
 //! 5. It writes the draft in one transaction, unless the keys have changed meanwhile: see [`store`].
 
+mod aliases;
 mod arrival;
 mod config_editor;
 mod difference;
@@ -20,6 +21,7 @@ mod index;
 mod kept;
 mod moves;
 mod numbers;
+mod older;
 mod outcome;
 mod placeholder;
 mod places;

@@ -148,7 +148,9 @@ impl Place {
         chosen: &BTreeMap<String, Chosen>,
     ) -> impl Iterator<Item = (&'a str, usize, &'a Value)> {
         let in_rollout = self.is_in_rollout(prefix, view);
-        settings(prefix, view).filter_map(move |entry| {
+        let has_layers = settings(prefix, view).any(|entry| entry.key.as_bytes().contains(&b'@'));
+        let entries = settings(prefix, view).take_while(move |_| has_layers);
+        entries.filter_map(move |entry| {
             let (field, layer) = split(prefix, entry).ok()?;
             let applies = self.selector.rank(&layer, in_rollout).is_some();
             if !applies || chosen.get(field)?.layer == layer {

@@ -44,7 +44,7 @@ impl Fields {
                 "{prefix}{INSTANCES_FIELD}: rollouts use this name; choose another one"
             ));
         }
-        if secrets.is_empty() && shape.complete.contains("") {
+        if secrets.is_empty() && shape.is_untyped {
             // It may be a JSON value, which cannot repeat the stored secrets.
             shape.complete.clear();
         }

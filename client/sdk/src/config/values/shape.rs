@@ -21,6 +21,8 @@ pub(super) struct Shape {
     pub(super) complete: BTreeSet<String>,
     /// The top is a structure without `flatten`.
     pub(super) is_structure: bool,
+    /// The top is a map, such as a JSON value, whose `null` stands for no key.
+    pub(super) is_untyped: bool,
 }
 
 pub(super) enum Null {
@@ -53,8 +55,6 @@ struct Finder {
     /// A list is one JSON value, so its items have no keys.
     in_list: bool,
     within: Within,
-    /// The configuration is a map, such as a JSON value, whose `null` stands for no key.
-    is_untyped: bool,
     shape: Shape,
 }
 
@@ -159,7 +159,7 @@ impl ser::Serializer for &mut Finder {
     fn serialize_map(self, length: Option<usize>) -> Result<Self, Error> {
         // A structure with `flatten` has no length.
         if length.is_some() {
-            self.is_untyped |= self.path.is_empty();
+            self.shape.is_untyped |= self.path.is_empty();
             self.note_complete();
         }
         Ok(self)
@@ -197,7 +197,7 @@ impl ser::Serializer for &mut Finder {
 
     fn serialize_unit(self) -> Result<(), Error> {
         self.refuse_in_some()?;
-        if self.is_untyped && self.within == Within::Field {
+        if self.shape.is_untyped && self.within == Within::Field {
             return Ok(());
         }
         self.note_null(Null::Nothing)

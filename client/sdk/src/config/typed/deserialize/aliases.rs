@@ -1,12 +1,15 @@
 //! Merges the values that one field has under different names. The higher layer wins, and within a layer the field's own name.
 
-use std::sync::Arc;
+use std::{mem, sync::Arc};
 
-use holdfast_model::setting::{Clash, Origin};
+use holdfast_model::{
+    layer::CLUSTER_RANK,
+    setting::{Clash, Origin, Scalar},
+};
 
 use super::{
     Id, Node, State,
-    complaint::Complaint,
+    complaint::{Complaint, Run},
     trials::{Path, Trials, may_be_structure, upwards},
 };
 
@@ -69,6 +72,39 @@ pub(super) fn merge(trials: &mut Trials<'_>, Pair { ids, own }: Pair) {
     *first = merged([first.clone(), second], own);
 }
 
+/// Finds the own names of those parts of the root that adapt themselves.
+pub(super) fn find_own_names(trials: &mut Trials<'_>) {
+    let root = trials.node(&[]);
+    let is_present = |name: &&str| root.content.parts().iter().any(|part| part.name == *name);
+    // Two names of one field cannot both be present.
+    let has_no_aliases = (root.state.field_names).is_some_and(|names| names.iter().all(is_present));
+    if has_no_aliases || !may_be_structure(root) {
+        return;
+    }
+    let mut parts = mem::take(trials.parts(&[]));
+    for part in parts
+        .iter_mut()
+        .filter(|part| part.state.outcome == Some(Ok(())))
+    {
+        trials.parts(&[]).push(mem::replace(part, Node::absent("")));
+        let repeated = trials.run_repeating(&[], 0);
+        *part = trials.parts(&[]).remove(0);
+        note_own_name(part, &repeated);
+    }
+    *trials.parts(&[]) = parts;
+}
+
+/// `repeated` is an attempt with a second part of the same name. The type complains of that under the field's own name.
+pub(super) fn note_own_name(part: &mut Node, repeated: &Run) {
+    let mut names = repeated.complaints.iter().filter_map(|it| match it {
+        Complaint::Duplicate(name) => Some(*name),
+        _ => None,
+    });
+    if names.clone().all(|name| name != part.name) {
+        part.state.own_name = names.next_back();
+    }
+}
+
 impl Pair {
     /// `None`: nothing decides between two aliases in one layer.
     fn of(halves: [&Node; 2], own_names: &[&str]) -> Option<Self> {
@@ -112,6 +148,12 @@ fn merged(mut halves: [Node; 2], own: Option<Id>) -> Node {
     Note::collect(other, &[], &mut notes);
     Note::collect(named, &[], &mut notes);
 
+    // The mark for `None` ranks below the cluster's keys, but stands for that layer.
+    let is_cleared =
+        matches!(named.origin, Origin::Key(_)) && named.content.scalar() == Some(Scalar::Null);
+    if is_cleared && own == Some(named.state.id) && other.rank == CLUSTER_RANK {
+        named.rank = named.rank.max(CLUSTER_RANK);
+    }
     // A group has the rank of its highest field, which must not decide between its other fields.
     let is_stored_group = |half: &Node| matches!(half.origin, Origin::Path(_));
     let origin = (other.rank > named.rank).then(|| other.origin.clone());

@@ -18,7 +18,9 @@ pub(super) fn locate(trials: &mut Trials<'_>, last: &Path, run: &Run) -> Option<
             error = error.with_found("another name");
             field
         }
-        Complaint::WrongType(_) | Complaint::WrongValue => last.to_vec(),
+        Complaint::WrongType(_) | Complaint::WrongValue | Complaint::WrongVariant(_) => {
+            last.to_vec()
+        }
         Complaint::Duplicate(_) if !last.is_empty() => {
             unfinished(trials, &last[..last.len() - 1], run)
         }

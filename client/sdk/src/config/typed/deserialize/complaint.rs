@@ -17,6 +17,8 @@ pub(super) enum Complaint {
     WrongType(Option<Scalar>),
     /// A value of the right type.
     WrongValue,
+    /// A name that is none of these variants.
+    WrongVariant(&'static [&'static str]),
     Missing(&'static str),
     Duplicate(&'static str),
     Unknown(String),
@@ -140,7 +142,7 @@ impl de::Error for FieldError {
     }
 
     fn unknown_variant(found: &str, expected: &'static [&'static str]) -> Self {
-        let complaint = hidden(found).map_or(Complaint::WrongValue, Complaint::Hidden);
+        let complaint = hidden(found).map_or(Complaint::WrongVariant(expected), Complaint::Hidden);
         let known = expected.join(", ");
         let message = format!("it is not one of the allowed values ({known})");
         complaint.raise(Self::new(message))

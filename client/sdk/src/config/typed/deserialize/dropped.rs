@@ -3,10 +3,12 @@
 //! An untagged enum may pass over a variant, as it does in a file. But a flattened `Option` that discards its error turns a
 //! typing error into `None`, which may switch off TLS.
 
-use holdfast_model::setting::Scalar;
+use std::collections::BTreeSet;
+
+use holdfast_model::setting::{Content, Scalar};
 
 use super::{
-    FieldError, Node,
+    FieldError, Id, Node, State,
     blame::kind_of,
     complaint::{Complaint, Run},
     trials::{Path, Trials},
@@ -16,20 +18,106 @@ use super::{
 pub(super) fn check(trials: &mut Trials<'_>, at: &Path) -> Result<(), FieldError> {
     let (&position, group) = at.split_last().expect("the root is always used");
     let id = trials.node(at).state.id;
-    let is_dropped = trials.tentatively(group, |trials| {
+    let cause = trials.tentatively(group, |trials| {
         // An option does not look at the fields behind one that it refuses. That one may be a default, or `null`.
-        let is_null = |part: &Node| part.content.scalar() == Some(Scalar::Null);
         trials
             .parts(group)
             .sort_by_key(|part| part.rank == 0 || is_null(part));
-        let at = [group, &[trials.position(group, id)]].concat();
-        trials.is_read(id) && !is_of_other_variant(trials, &at)
+        cause(trials, group, id, MAX_GAPS)
     });
-    if is_dropped {
-        Err(discarded_error(trials, group, position).with_remark(REMARK))
-    } else {
-        Ok(())
+    let error = match cause {
+        None => return Ok(()),
+        Some(Cause::Refusal) => discarded_error(trials, group, position),
+        Some(Cause::Gap(name)) => {
+            FieldError::missing().at([vec![name], trials.names(group)].concat())
+        }
+    };
+    Err(error.with_remark(REMARK))
+}
+
+/// Why an option drops a value.
+enum Cause {
+    /// It has read the value, and refuses that or another field.
+    Refusal,
+    /// It would read the value only after this field, such as a tag.
+    Gap(String),
+}
+
+/// Fills up to `gaps` missing fields to see whether an option then reads the value.
+fn cause(trials: &mut Trials<'_>, group: &Path, id: Id, gaps: usize) -> Option<Cause> {
+    if trials.is_read(id) {
+        let at = [group, &[trials.position(group, id)]].concat();
+        return (!is_of_other_variant(trials, &at)).then_some(Cause::Refusal);
     }
+    let gaps = gaps.checked_sub(1)?;
+    let mut names = names_of_gaps(trials, group).into_iter();
+    let name = names.find(|name| {
+        fillings(trials, group, name).into_iter().any(|filling| {
+            trials.tentatively(group, |trials| {
+                fill(trials, group, name, filling);
+                cause(trials, group, id, gaps).is_some()
+            })
+        })
+    });
+    name.map(Cause::Gap)
+}
+
+/// The fields that the type has missed in this group or another one, and those that are stored as `null`.
+fn names_of_gaps(trials: &mut Trials<'_>, group: &Path) -> BTreeSet<String> {
+    let run = trials.run();
+    let mut names = BTreeSet::new();
+    for complaint in run.discarded() {
+        let parts = trials.parts(group).iter();
+        match complaint {
+            Complaint::Missing(name) if parts.clone().all(|part| part.name != *name) => {
+                names.insert((*name).to_owned());
+            }
+            Complaint::WrongType(Some(Scalar::Null)) => {
+                names.extend(parts.filter(|it| is_null(it)).map(|it| it.name.clone()));
+            }
+            _ => {}
+        }
+    }
+    names
+}
+
+/// Each variant of a tag, or else one value that a field accepts.
+fn fillings(trials: &mut Trials<'_>, group: &Path, name: &str) -> Vec<Content<State>> {
+    let text = |text: &str| Content::from(Scalar::Text(text.to_owned()));
+    let candidates = [
+        text(""),
+        Scalar::Unsigned(1).into(),
+        Scalar::Boolean(true).into(),
+        Content::List(Vec::new()),
+    ];
+    for candidate in candidates {
+        let repeated = trials.tentatively(group, |trials| {
+            fill(trials, group, name, candidate.clone());
+            trials.run_repeating(group, 0)
+        });
+        // The type notices a repetition only after it has accepted a part.
+        if repeated.has_duplicate() {
+            return vec![candidate];
+        }
+        for complaint in &repeated.complaints {
+            if let Complaint::WrongVariant(variants) = complaint {
+                return variants.iter().map(|variant| text(variant)).collect();
+            }
+        }
+    }
+    Vec::new()
+}
+
+/// Puts a field first in its group.
+fn fill(trials: &mut Trials<'_>, group: &Path, name: &str, content: Content<State>) {
+    let mut field = Node::absent(name);
+    field.content = content;
+    trials.parts(group).retain(|part| part.name != name);
+    trials.parts(group).insert(0, field);
+}
+
+fn is_null(part: &Node) -> bool {
+    part.content.scalar() == Some(Scalar::Null)
 }
 
 /// Both an option and a variant discard their errors. But the last variant of an enum has nothing to fall back on, and a
@@ -98,4 +186,5 @@ fn refused_part(trials: &mut Trials<'_>, group: &Path, run: &Run) -> Option<Vec<
     refused_part(trials, &part, run).or(Some(part))
 }
 
+const MAX_GAPS: usize = 3;
 const REMARK: &str = "correct that, or remove all values that belong with it";

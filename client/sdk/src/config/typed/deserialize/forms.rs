@@ -20,7 +20,9 @@ pub(super) fn convert(trials: &mut Trials<'_>, at: &Path, run: &Run, number: usi
         match trials.run_instead(at, form.clone()).complaints.get(number) {
             Some(next) if next == complaint || *next == refusal => {}
             // The type fits, so the error about the value is the one to show, unless another form is accepted.
-            Some(Complaint::WrongValue | Complaint::Other) => best = best.or(Some(form)),
+            Some(Complaint::WrongValue | Complaint::WrongVariant(_) | Complaint::Other) => {
+                best = best.or(Some(form))
+            }
             _ => {
                 best = Some(form);
                 break;

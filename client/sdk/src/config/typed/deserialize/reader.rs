@@ -150,7 +150,10 @@ impl<'de> Deserializer<'de> for Reader<'_> {
             (TOML_DATE, [field]) if let Some(Scalar::Text(text)) = value() => {
                 visitor.visit_map(MapDeserializer::new(iter::once((*field, text))))
             }
-            _ => self.deserialize_any(visitor),
+            _ => {
+                self.node.state.field_names = Some(fields);
+                self.deserialize_any(visitor)
+            }
         }
     }
 

@@ -3,7 +3,7 @@
 //! Each value is offered once more, as a reference to a secret. Only a [`Secret`](crate::Secret) resolves that, and any other
 //! field complains of it. So the attempt shows which field the value has reached, also through serde's buffer.
 
-use std::convert::Infallible;
+use std::{convert::Infallible, mem};
 
 use holdfast_model::{
     secret,
@@ -13,7 +13,7 @@ use holdfast_proto::Value;
 use holdfast_seal::field::{Observed, lend, observing};
 
 use super::{
-    Id, Node,
+    Id, Node, aliases,
     complaint::{Complaint, Run},
     entries::Entries,
     trials::{Path, Trials},
@@ -72,6 +72,9 @@ pub(super) fn find(trials: &mut Trials<'_>, inquiry: Inquiry) {
             entry.state.is_entry = true;
         }
     }
+    if inquiry == Inquiry::All {
+        aliases::find_own_names(trials);
+    }
     // A type that passes values through a buffer of its own hides where its secrets come from.
     if is_valid && survey.explained < plain_secrets {
         trials.node(&[]).state.usage = Usage::Unknown;
@@ -100,8 +103,8 @@ impl Survey {
         } else {
             Usage::Plain
         };
-        if self.inquiry == Inquiry::All && usage != Usage::Ignored && is_entry(trials, at) {
-            trials.node(at).state.is_entry = true;
+        if self.inquiry == Inquiry::All && usage != Usage::Ignored {
+            self.classify(trials, at);
         }
         let node = trials.node(at);
         (node.state.usage, node.state.inquiry) = (usage, None);
@@ -123,6 +126,34 @@ impl Survey {
             self.visit_anew(entries, trials, at, entry, is_item);
             Ok::<_, Infallible>(())
         });
+    }
+
+    /// Finds out whether a buffered node is an entry of a map, or else the own name of its field. Unlike a structure, a map reads a
+    /// second part of the same name.
+    fn classify(&self, trials: &mut Trials<'_>, at: &Path) {
+        let Some((&position, group)) = at.split_last() else {
+            return;
+        };
+        if !trials.node(group).content.is_group() {
+            return;
+        }
+        let is_read = |run: &Run| {
+            let mut complaints = run.complaints.iter();
+            complaints.any(|complaint| matches!(complaint, Complaint::Hidden(_)))
+        };
+        let repeated = trials.run_repeating(group, position);
+        if repeated.has_duplicate() {
+            if !self.stored.run.has_duplicate() {
+                aliases::note_own_name(trials.node(at), &repeated);
+            }
+            return;
+        }
+        // An invalid value ends the attempt before its repetition. But a map also reads a name that no structure has.
+        let mut other = Node::absent(PROBE);
+        other.state.is_hidden = true;
+        if is_read(&repeated) || is_read(&trials.run_with(group, position, other)) {
+            trials.node(at).state.is_entry = true;
+        }
     }
 
     /// A part that is adapted by itself has already answered.
@@ -152,7 +183,9 @@ impl Survey {
             return;
         }
         // In front, the type reads a field before the one that it refuses.
-        if !self.stored.is_valid() && trials.node(group).content.is_group() {
+        let is_list = !trials.node(group).content.is_group();
+        let goes_first = !self.stored.is_valid() && (!is_list || has_any_length(trials, group));
+        if goes_first {
             trials.parts(group)[..=position].rotate_right(1);
         }
         let stored = Attempt::of(|| trials.run());
@@ -161,6 +194,9 @@ impl Survey {
         let at = [group, &[trials.position(group, part)]].concat();
         survey.visit_part(entries, trials, &at, is_item);
         self.explained = survey.explained;
+        if goes_first && is_list {
+            trials.parts(group)[..=position].rotate_left(1);
+        }
     }
 
     fn usage(&mut self, trials: &mut Trials<'_>, at: &Path) -> Usage {
@@ -258,28 +294,12 @@ impl Attempt {
     }
 }
 
-/// Whether a buffered node is an entry of a map. Unlike a structure, a map reads a second part of the same name.
-fn is_entry(trials: &mut Trials<'_>, at: &Path) -> bool {
-    let Some((&position, group)) = at.split_last() else {
-        return false;
-    };
-    if !trials.node(group).content.is_group() {
-        return false;
-    }
-    let is_read = |run: &Run| {
-        let mut complaints = run.complaints.iter();
-        complaints.any(|complaint| matches!(complaint, Complaint::Hidden(_)))
-    };
-    let repeated = trials.run_repeating(group, position);
-    if repeated.has_duplicate() {
-        return false;
-    }
-    // An invalid value ends the attempt before its repetition. But a map also reads a name that no structure has.
-    is_read(&repeated) || {
-        let mut other = Node::absent(PROBE);
-        other.state.is_hidden = true;
-        is_read(&trials.run_with(group, position, other))
-    }
+/// `false` for a tuple, whose items have different types.
+fn has_any_length(trials: &mut Trials<'_>, list: &Path) -> bool {
+    let items = mem::take(trials.parts(list));
+    let empty = trials.tentatively(list, Trials::run);
+    *trials.parts(list) = items;
+    !empty.complaints.contains(&Complaint::Other)
 }
 
 /// The value with which a node would be stored under one key.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_model::setting::{Content, Origin};
+use holdfast_model::setting::{Content, Origin, Scalar};
 use serde_json::Value as Json;
 
 use super::{
@@ -21,11 +21,12 @@ pub(super) fn check(
 ) -> Result<(), SaveError> {
     let plain_moves = start.kept.plain_moves().iter();
     let mut arrival = Arrival {
+        before: start.before,
         after,
         moved_plain: plain_moves.map(|(_, to)| to.as_slice()).collect(),
-        names_in_lists: BTreeSet::new(),
+        in_lists: BTreeSet::new(),
     };
-    add_names(start.before.settings(), false, &mut arrival.names_in_lists);
+    add_values(start.before.settings(), None, &mut arrival.in_lists);
     for Change { field, value } in changes {
         if let Some(value) = value {
             arrival.check(field, value)?;
@@ -35,11 +36,12 @@ pub(super) fn check(
 }
 
 struct Arrival<'a> {
+    before: &'a Reading,
     after: &'a Reading,
     /// The fields for secrets that may stay plain, because their values have only moved.
     moved_plain: BTreeSet<&'a FieldPath>,
-    /// The names that the items of lists had before.
-    names_in_lists: BTreeSet<&'a str>,
+    /// The single values that the items of lists had before, with their names.
+    in_lists: Values<'a>,
 }
 
 impl Arrival<'_> {
@@ -48,8 +50,10 @@ impl Arrival<'_> {
         let is_sealed = node.is_some_and(|node| matches!(node.content, Content::Secret(_)));
         match (self.after.usage(field), node, value) {
             (Usage::Secret, ..) if is_sealed || self.moved_plain.contains(field) => Ok(()),
-            (Usage::Secret | Usage::Unknown, ..) => Err(SaveError::at(field, UNCLEAR)),
             (_, Some(node), _) if self.after.is_leased(node) => Err(SaveError::at(field, LEASED)),
+            // A flattened option reads no further than its first `null`.
+            (_, _, Json::Null) if self.before.uses(field) => Ok(()),
+            (Usage::Secret | Usage::Unknown, ..) => Err(SaveError::at(field, UNCLEAR)),
             (Usage::Plain | Usage::Discarded, _, Json::Null) => Ok(()),
             (Usage::Plain | Usage::Discarded, _, Json::Object(parts)) if !parts.is_empty() => {
                 let mut parts = parts.iter();
@@ -72,23 +76,44 @@ impl Arrival<'_> {
                 Usage::Secret | Usage::DiscardedSecret | Usage::Unknown => {
                     return Err(SaveError::at(&field, UNCLEAR));
                 }
-                // Items keep the fields of a newer version. A name that no item had is a mistake.
-                Usage::Ignored if self.names_in_lists.contains(part.name.as_str()) => {}
-                Usage::Ignored => return Err(SaveError::at(&field, NOT_READ)),
-                Usage::Plain | Usage::Discarded => self.check_items(part, &field)?,
+                Usage::Plain => self.check_items(part, &field)?,
+                // Items keep the fields of a newer version. A new value for such a field may be a misspelled secret.
+                Usage::Ignored | Usage::Discarded => {
+                    let mut values = Values::new();
+                    add_values(part, Some(&part.name), &mut values);
+                    if !values.is_subset(&self.in_lists) {
+                        return Err(SaveError::at(&field, NOT_READ));
+                    }
+                }
             }
         }
         Ok(())
     }
 }
 
-fn add_names<'a>(node: &'a Node, in_list: bool, names: &mut BTreeSet<&'a str>) {
-    if in_list {
-        names.insert(&node.name);
-    }
-    let in_list = in_list || matches!(node.content, Content::List(_));
+type Values<'a> = BTreeSet<(&'a str, String)>;
+
+/// `name` is that of the nearest field, once the node is within a list.
+fn add_values<'a>(node: &'a Node, name: Option<&'a str>, values: &mut Values<'a>) {
+    // A page may return a number in another form.
+    let text = match node.content.scalar() {
+        Some(Scalar::Text(text)) => Some(text),
+        Some(Scalar::Null) | None => None,
+        Some(other) => serde_json::to_value(other).ok().map(|json| {
+            json.as_f64()
+                .map_or_else(|| json.to_string(), |number| number.to_string())
+        }),
+    };
+    values.extend(name.zip(text));
+    let is_list = matches!(node.content, Content::List(_));
+    let stored_name = |it: &'a Node| it.state.alias.as_deref().unwrap_or(&it.name);
     for part in node.content.parts() {
-        add_names(part, in_list, names);
+        let name = if is_list {
+            name.or(Some(""))
+        } else {
+            name.map(|_| stored_name(part))
+        };
+        add_values(part, name, values);
     }
 }
 

@@ -6,7 +6,7 @@ use std::{
 };
 
 use holdfast_model::{
-    layer::{empty_mark, marks_empty},
+    layer::{EMPTY_ROLE, empty_mark, marks_empty},
     secret,
 };
 use holdfast_proto::name::encode_if_needed;
@@ -17,7 +17,7 @@ use super::{
     difference::{Change, SecretFields},
     index::{Index, Name},
     kept::Kept,
-    reading::Reading,
+    reading::{Reading, below},
 };
 use crate::{
     Key, Layer, Place, Value,
@@ -71,7 +71,8 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// A removed entry loses all layers, and so do the removed fields of `variants`. Any other field loses only its highest.
+    /// A removed entry loses all layers, and so do the removed fields of `variants` that the cluster has chosen.
+    /// Any other field loses only its highest. `variants` also has the tags with which a role or a node has chosen its own.
     pub(super) fn apply(
         mut self,
         changes: &[Change],
@@ -80,7 +81,9 @@ impl<'a> Draft<'a> {
         // Before the first change, so that their order does not matter.
         let groups = BTreeSet::from_iter(changes.iter().map(Change::group));
         let group_layers = groups.into_iter().map(|it| (it, self.layer_of_group(it)));
-        let group_layers = BTreeMap::from_iter(group_layers);
+        let mut group_layers = BTreeMap::from_iter(group_layers);
+        let own_variants = self.own_variants(changes, variants);
+        group_layers.extend(own_variants.clone());
         let mut reduced = BTreeMap::new();
         for change @ Change { field, value } in changes {
             let group_layer = &group_layers[change.group()];
@@ -89,7 +92,9 @@ impl<'a> Draft<'a> {
             } else if let Some(key) = self.start.before.stray(field) {
                 self.delete_stray(key);
             } else if self.start.before.is_entry(field) || variants.contains(field) {
-                self.remove(field, |_| true);
+                let own = own_variants.get(change.group());
+                let own = own.filter(|_| !self.start.before.is_entry(field));
+                self.remove(field, |layer| own.is_none_or(|own| layer == own));
                 reduced.insert(change.group(), group_layer);
             } else if let Some(highest) = self.highest_layer(field) {
                 self.remove(field, |layer| *layer == highest);
@@ -138,6 +143,47 @@ impl<'a> Draft<'a> {
         BTreeSet::from_iter(names.map(|name| &name.layer)).len() > 1
     }
 
+    /// The groups in which a role or a node replaces a variant that it has chosen itself, with that layer. The other layers
+    /// keep their variant, and so its keys.
+    fn own_variants<'c>(
+        &self,
+        changes: &'c [Change],
+        variants: &Fields,
+    ) -> BTreeMap<&'c FieldPath, Layer> {
+        let before = self.start.before;
+        let is_whole_content = |it: &Change| {
+            let group = before.node(it.group());
+            group.is_some_and(|group| group.content.parts().len() == 1)
+        };
+        let mut given_up = BTreeMap::<_, Vec<_>>::new();
+        for change in changes.iter().filter(|it| it.value.is_none()) {
+            if variants.contains(&change.field) || is_whole_content(change) {
+                let fields = given_up.entry(change.group()).or_default();
+                fields.push(change.field.as_slice());
+            }
+        }
+        let mut layers = BTreeMap::new();
+        for change in changes.iter().filter(|it| it.has_content()) {
+            let group = change.group();
+            if variants.contains(&change.field) {
+                layers.extend(before.layer(&change.field).map(|it| (group, it)));
+            } else if let Some(fields) = given_up.remove(group) {
+                layers.extend(self.own_layer(group, &fields).map(|it| (group, it)));
+            }
+        }
+        layers
+    }
+
+    /// The role or node that alone has chosen a variant without a tag, which consists of `fields`.
+    fn own_layer(&self, group: &FieldPath, fields: &[&FieldPath]) -> Option<Layer> {
+        let before = self.start.before;
+        let layer = before.sole_layer(group)?;
+        let mut spellings = fields.iter().flat_map(|it| before.spellings(it));
+        let is_other = |it: &Name| it.layer != layer && self.rank(it).is_some();
+        let is_shared = spellings.any(|field| self.index.within(&field).any(is_other));
+        (layer != Layer::Cluster && !is_shared).then_some(layer)
+    }
+
     /// Joins the keys that together fill one secret, unless one of them must stay.
     fn encrypt_group(
         &mut self,
@@ -167,7 +213,14 @@ impl<'a> Draft<'a> {
         let layer = if is_cleared {
             self.highest_layer(shown)
         } else if replaces_variant {
-            Some(Layer::Cluster)
+            let parts = before
+                .node(shown)
+                .into_iter()
+                .flat_map(|it| it.content.parts());
+            let fields = Vec::from_iter(parts.map(|part| below(shown, part)));
+            let fields = fields.iter().map(Vec::as_slice);
+            let used = Vec::from_iter(fields.filter(|it| before.uses(it)));
+            self.own_layer(shown, &used).or(Some(Layer::Cluster))
         } else {
             before.layer(shown)
         };
@@ -178,9 +231,16 @@ impl<'a> Draft<'a> {
             fields.insert(before.stored_names(shown));
         }
         if is_cleared || replaces_variant {
-            self.remove(shown, |it| replaces_variant || it == layer);
+            let takes_all_layers = replaces_variant && *layer == Layer::Cluster;
+            self.remove(shown, |it| takes_all_layers || it == layer);
+        } else if before.has_aliases && before.value(shown) == Some(Json::Null) {
+            // The mark for `None` would hide the value under another name.
+            self.remove(shown, |it| {
+                it == layer || matches!(it, Layer::Role(role) if role == EMPTY_ROLE)
+            });
         }
-        (fields.iter()).try_for_each(|field| self.write(field, value, layer))
+        let value = before.with_stored_names(shown, value);
+        (fields.iter()).try_for_each(|field| self.write(field, &value, layer))
     }
 
     fn write(&mut self, field: &FieldPath, value: &Json, layer: &Layer) -> Result<(), SaveError> {

@@ -1,6 +1,7 @@
 //! Makes the forms of a configuration, and decides what a save or an undo writes.
 
 use std::{
+    borrow::Cow,
     collections::{BTreeMap, BTreeSet},
     sync::{Arc, atomic::Ordering},
 };
@@ -18,7 +19,7 @@ use super::{
     fixed,
     index::Name,
     kept::Kept,
-    numbers, outcome, places,
+    numbers, older, outcome, places,
     reading::Reading,
     size,
     store::{Store, digest},
@@ -93,7 +94,17 @@ impl<T: DeserializeOwned> Editor<T> {
 
     pub(super) async fn save(&self, form: &Form, note: String) -> Result<u64, SaveError> {
         let prepared = self.prepare(form).await?;
-        if let Some(encrypted) = self.encrypted(&prepared, &form.base.place()).await {
+        self.commit(prepared, &form.base.place(), note).await
+    }
+
+    /// Also encrypts the plain secrets, unless that would make the write fail.
+    async fn commit(
+        &self,
+        prepared: Prepared,
+        place: &Place,
+        note: String,
+    ) -> Result<u64, SaveError> {
+        if let Some(encrypted) = self.encrypted(&prepared, place).await {
             match self.write(&prepared.stored, encrypted, note.clone()).await {
                 Err(error) if is_refusal(&error) => {}
                 result => return result,
@@ -120,9 +131,13 @@ impl<T: DeserializeOwned> Editor<T> {
         self.reveal(&mut stored, &place).await?;
 
         let before = self.read(&stored, &place);
+        let form = older::translated(form, &before);
+        if let Cow::Owned(form) = &form {
+            changes = difference::between(&form.base.settings, &form.settings)?;
+        }
         fixed::check(&before, &changes)?;
         numbers::restore(&before, &form.base.settings, &mut changes)?;
-        let kept = Kept::of(&self.loader.prefix, &stored, &before, form, &changes)?;
+        let kept = Kept::of(&self.loader.prefix, &stored, &before, &form, &changes)?;
         let start = Start {
             prefix: &self.loader.prefix,
             place: &place,
@@ -156,7 +171,13 @@ impl<T: DeserializeOwned> Editor<T> {
         self.reveal(&mut draft, &place).await?;
         self.encrypt_earlier_values(&stored, &mut draft, &place)?;
         self.check(&stored, &draft, &place)?;
-        self.write(&stored, draft, note).await
+        let prepared = Prepared {
+            reading: self.read(&draft, &place),
+            stored,
+            draft,
+            plain_moves: Vec::new(),
+        };
+        self.commit(prepared, &place, note).await
     }
 
     /// The draft with its unchanged plain secrets encrypted. `None`: it has none, or all must stay.
@@ -190,7 +211,7 @@ impl<T: DeserializeOwned> Editor<T> {
         let asked = old_keys.values().cloned().collect();
         let allowed = self.store.may_encrypt(prefix, instance, asked).await;
         keys.retain(|key| allowed.contains(&old_keys[key]));
-        keys
+        keys.into_iter().take(MAX_ENCRYPTED).collect()
     }
 
     /// The keys of an earlier revision, as the next one.
@@ -246,7 +267,10 @@ impl<T: DeserializeOwned> Editor<T> {
                 continue;
             };
             let was_secret = stored.entries.get(&key).is_some_and(|it| it.is_secret());
-            if secrets.contains(&name.field) || (was_secret && !reading.is_plain(&name.field)) {
+            if !was_secret {
+                continue;
+            }
+            if secrets.contains(&name.field) || !reading.is_plain(&name.field) {
                 draft.write(key, Write::Secret(secret::from_value(&value)));
             } else if let Some(items) = json_of(&value).filter(|it| it.is_array())
                 && let packed @ Write::Secret(_) = kept.write(&name, &items, &secrets)?
@@ -322,3 +346,6 @@ fn is_refusal(error: &SaveError) -> bool {
             )
     )
 }
+
+/// In one save, so that its own changes have room.
+const MAX_ENCRYPTED: usize = 500;

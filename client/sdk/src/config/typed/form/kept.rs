@@ -226,7 +226,8 @@ impl Parted {
 
     /// Makes a secret of a part, unless it is one or has one.
     fn take_secret(&mut self, at: &FieldPath) {
-        let Some(part) = self.json.pointer_mut(&list::pointer(at)) else {
+        let part = self.json.pointer_mut(&list::pointer(at));
+        let Some(part) = part.filter(|part| !part.is_null()) else {
             return;
         };
         let next = self.secrets.range(at.to_vec()..).next();

@@ -169,7 +169,7 @@ impl Values {
 }
 
 /// The single values and lists at or below a field that the form has, also behind a placeholder.
-fn shown_values(before: &Reading, field: &FieldPath) -> Vec<Vec<String>> {
+pub(super) fn shown_values(before: &Reading, field: &FieldPath) -> Vec<Vec<String>> {
     fn add(node: &Node, field: Vec<String>, found: &mut Vec<Vec<String>>) {
         if node.state.is_unused || node.state.usage == Usage::Ignored {
             return;

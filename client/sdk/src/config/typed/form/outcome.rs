@@ -22,6 +22,7 @@ pub(super) fn of(
     check: &dyn Fn(&Keys) -> Result<(), SaveError>,
 ) -> Result<(Keys, Reading), SaveError> {
     let mut variants = variants::given_up(start, &changes, read);
+    variants.extend(variants::own_tags(start, &changes, &variants, read));
     let plain = Draft::new(start, &SecretFields::new()).apply(&changes, &variants)?;
     let trial = read(&plain);
     if !trial.fits {
@@ -48,6 +49,7 @@ pub(super) fn of(
         (plain, trial)
     } else {
         variants.extend(switched.iter().cloned());
+        variants.extend(variants::own_tags(start, &changes, &variants, read));
         changes.extend((switched.into_iter()).map(|field| Change { field, value: None }));
         let draft = Draft::new(start, &secrets).apply(&changes, &variants)?;
         let after = read(&draft);

@@ -28,10 +28,23 @@ pub(super) fn find<'a>(json: &'a Json, field: &FieldPath) -> Vec<(Vec<String>, &
     }
 }
 
+/// Whether a person has typed into a placeholder or cut it, or a page has escaped it for HTML or a URL.
 fn has_trace(text: &str) -> bool {
     let text = text.to_ascii_lowercase();
-    TRACES.iter().any(|trace| text.contains(trace))
+    let mut parts = text.split("holdfast");
+    let before = parts.next().unwrap_or_default();
+    let is_opened = OPENINGS.iter().any(|it| before.ends_with(it));
+    parts.any(|after| {
+        let after = after.replace("nbsp", "");
+        let word =
+            after.trim_start_matches(|it: char| !it.is_alphabetic() && !"@.-/_".contains(it));
+        let is_cut = word.len() < after.len() && !word.is_empty() && "secret".starts_with(word);
+        match word.strip_prefix("secret") {
+            Some(rest) => is_opened || rest.starts_with(':'),
+            None => is_opened && is_cut,
+        }
+    })
 }
 
-/// One of them is left if a person has typed into a placeholder, or if a page has escaped it for HTML or a URL.
-const TRACES: [&str; 3] = ["<holdfast secret", "holdfast secret: ", "%3choldfast"];
+/// The ends of `<` and of its escapes.
+const OPENINGS: [&str; 4] = ["<", "3c", "lt;", "60;"];

@@ -6,10 +6,9 @@ use holdfast_model::{
     layer::marks_empty,
     setting::{Content, Origin, Scalar},
 };
-use holdfast_proto::name::decode_or_keep;
 use serde_json::{Map, Value as Json};
 
-use super::{FieldPath, Fields, difference::SecretFields, placeholder};
+use super::{FieldPath, aliases, difference::SecretFields, moves::shown_values, placeholder};
 use crate::{
     Chosen, Key, Layer, Secret,
     config::typed::{
@@ -27,10 +26,13 @@ pub(super) struct Reading {
     strays: BTreeMap<String, Key>,
     /// Whether the settings fit the type.
     pub(super) fits: bool,
+    /// Whether a field is stored under an alias.
+    pub(super) has_aliases: bool,
 }
 
 impl Reading {
     pub(super) fn new(mut surveyed: Surveyed) -> Self {
+        let has_aliases = aliases::use_own_names(&mut surveyed.settings);
         sort_fields(&mut surveyed.settings);
         if !surveyed.fits {
             doubt_ignored(&mut surveyed.settings);
@@ -41,6 +43,7 @@ impl Reading {
             chosen: surveyed.chosen,
             strays: strays.map(|key| (key.to_string(), key)).collect(),
             fits: surveyed.fits,
+            has_aliases,
         }
     }
 
@@ -145,6 +148,15 @@ impl Reading {
         Some(source.layer.clone())
     }
 
+    /// The layer of all values that the type uses of a group, if that is one layer.
+    pub(super) fn sole_layer(&self, group: &FieldPath) -> Option<Layer> {
+        let layers = shown_values(self, group)
+            .into_iter()
+            .map(|it| self.layer(&it));
+        let layers = BTreeSet::from_iter(layers.flatten());
+        layers.first().filter(|_| layers.len() == 1).cloned()
+    }
+
     /// Whether the defaults have a value at or below a field.
     pub(super) fn has_default(&self, field: &FieldPath) -> bool {
         fn has_default(node: &Node) -> bool {
@@ -199,33 +211,6 @@ impl Reading {
             .split_last()
             .is_none_or(|(_, group)| self.is_plain(group));
         is_reached && shown.is_some_and(|json| !json.is_null())
-    }
-
-    /// The names of a field in its keys, which may use aliases.
-    pub(super) fn stored_names(&self, field: &FieldPath) -> Vec<String> {
-        let stored_name = |depth: usize| match &self.node(&field[..=depth])?.origin {
-            Origin::Path(key) | Origin::Key(key) => key.split('/').nth(depth).map(decode_or_keep),
-            _ => None,
-        };
-        let names = field.iter().enumerate();
-        let names = names.map(|(depth, name)| stored_name(depth).unwrap_or_else(|| name.clone()));
-        names.collect()
-    }
-
-    /// All names under which a field may be stored, because it or a group above it has aliases.
-    pub(super) fn spellings(&self, field: &FieldPath) -> Fields {
-        let mut spellings = Fields::from([Vec::new()]);
-        for (depth, stored) in self.stored_names(field).iter().enumerate() {
-            let others = self.node(&field[..=depth]).into_iter();
-            let others = others.flat_map(|node| &node.state.other_names);
-            let mut longer = Fields::new();
-            for name in others.chain([stored, &field[depth]]) {
-                let name = std::slice::from_ref(name);
-                longer.extend(spellings.iter().map(|group| [group, name].concat()));
-            }
-            spellings = longer;
-        }
-        spellings
     }
 
     /// That of the field, unless the type does not look into a group above it.
@@ -341,7 +326,13 @@ fn show_ignored(node: &Node, field: &FieldPath) -> Json {
 }
 
 fn to_json(node: &Node) -> Json {
-    let parsed = node.state.parsed.clone().map(Content::Scalar);
+    // A number that is stored as text stays text if JavaScript would round it.
+    let parsed = node.state.parsed.clone().filter(|parsed| match parsed {
+        Scalar::Signed(number) => number.unsigned_abs() <= MAX_SAFE_INTEGER,
+        Scalar::Unsigned(number) => *number <= MAX_SAFE_INTEGER,
+        _ => true,
+    });
+    let parsed = parsed.map(Content::Scalar);
     match parsed.as_ref().unwrap_or(&node.content) {
         // JSON has no infinity, but a field reads it from text.
         Content::Scalar(Scalar::Float(number)) if !number.is_finite() => number.to_string().into(),
@@ -368,3 +359,5 @@ fn part<'a>(group: &'a Node, name: &str) -> Option<&'a Node> {
 pub(super) fn below(field: &FieldPath, part: &Node) -> Vec<String> {
     [field, std::slice::from_ref(&part.name)].concat()
 }
+
+const MAX_SAFE_INTEGER: u64 = (1 << 53) - 1;

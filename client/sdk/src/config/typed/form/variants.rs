@@ -3,7 +3,9 @@
 //! A form leaves out both, but only a variant loses all its layers. Its fields cannot stay beside the new values: the type
 //! would ignore them, or would not take the new values.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, slice};
+
+use serde_json::Value as Json;
 
 use super::{
     Fields,
@@ -11,7 +13,7 @@ use super::{
     draft::{Draft, Start},
     reading::Reading,
 };
-use crate::config::typed::keys::Keys;
+use crate::{Layer, config::typed::keys::Keys};
 
 /// The left-out fields that belong to an earlier variant. Where that makes no difference, it does not find out.
 pub(super) fn given_up(
@@ -38,6 +40,41 @@ pub(super) fn given_up(
     variants.retain(|field| removed.contains(field) || !reading.uses(field));
     let variants = variants.iter().filter(|field| !is_filled(field));
     variants.cloned().collect()
+}
+
+/// The changed tags with which a role or a node has chosen one of these `variants`.
+pub(super) fn own_tags(
+    start: Start<'_>,
+    changes: &[Change],
+    variants: &Fields,
+    read: &dyn Fn(&Keys) -> Reading,
+) -> Fields {
+    let is_tag = |change: &&Change| {
+        let siblings = variants
+            .iter()
+            .filter(|it| it[..it.len() - 1] == *change.group());
+        let siblings = Vec::from_iter(siblings.filter(|it| start.before.uses(it)));
+        if siblings.is_empty() {
+            return false;
+        }
+        let draft = Draft::new(start, &SecretFields::new());
+        let Ok(keys) = draft.apply(slice::from_ref(*change), &Fields::new()) else {
+            return false;
+        };
+        let alone = read(&keys);
+        !alone.fits || siblings.iter().any(|it| !alone.uses(it))
+    };
+    let tags = own_texts(start, changes).filter(is_tag);
+    tags.map(|it| it.field.clone()).collect()
+}
+
+/// The changes of texts that a role or a node has set.
+fn own_texts<'c>(start: Start<'c>, changes: &'c [Change]) -> impl Iterator<Item = &'c Change> {
+    changes.iter().filter(move |change| {
+        let layer = start.before.layer(&change.field);
+        change.value.as_ref().is_some_and(Json::is_string)
+            && layer.is_some_and(|it| it != Layer::Cluster)
+    })
 }
 
 struct Trials<'a> {
@@ -82,7 +119,8 @@ impl Trials<'_> {
     }
 }
 
-/// The left-out fields of the groups that get a new value and lose a field of several layers.
+/// The left-out fields of the groups that get a new value and lose a field of several layers, or may have a tag of
+/// a role or a node.
 fn undecided(start: Start<'_>, changes: &[Change]) -> Fields {
     let values = changes.iter().filter(|it| it.has_content());
     let changed_groups = BTreeSet::from_iter(values.map(Change::group));
@@ -94,7 +132,8 @@ fn undecided(start: Start<'_>, changes: &[Change]) -> Fields {
     }
     let stored = Draft::new(start, &SecretFields::new());
     let layered = left_out.iter().filter(|it| stored.is_layered(&it.field));
-    let groups = BTreeSet::from_iter(layered.map(|it| it.group()));
+    let mut groups = BTreeSet::from_iter(layered.map(|it| it.group()));
+    groups.extend(own_texts(start, changes).map(Change::group));
     let undecided = left_out.iter().filter(|it| groups.contains(it.group()));
     undecided.map(|it| it.field.clone()).collect()
 }
