@@ -1,5 +1,6 @@
 //! Each change of a finding is sent once, whichever node leads, and also when no node does.
 
+mod owed;
 mod receivers;
 
 use std::{
@@ -342,6 +343,16 @@ async fn invalid_settings_are_refused_with_advice() {
             "set a email smtp://localhost --from a@b --to ops",
             2,
             "ops@example.com",
+        ),
+        (
+            "set a email smtp://localhost --from a@b --to ops@a..b",
+            1,
+            "not an e-mail address",
+        ),
+        (
+            "set a email smtp://localhost --from <a@b --to a@b",
+            1,
+            "not an e-mail address",
         ),
         (
             "set a email smtp+plain://localhost --from a@b --to a@b --user a --password-file ~/password",

@@ -16,6 +16,8 @@ use std::time::Duration;
 use holdfast_client::{ReceiverKind, ReceiverName};
 use holdfast_kernel::{context::NodeContext, dir::commands::Commands};
 
+#[cfg(feature = "alerts")]
+pub(super) use self::email::check_addresses;
 use super::{notification::Notification, stored};
 
 /// Why a notification did not reach everybody.
@@ -24,8 +26,10 @@ pub(super) struct Undelivered {
     pub(super) why: String,
     /// The pause that the receiver asked for.
     pub(super) retry_after: Option<Duration>,
-    /// Some recipients have it, so it is not repeated.
-    pub(super) is_partial: bool,
+    /// The mailboxes that have it.
+    pub(super) accepted: Vec<String>,
+    /// The mailboxes that have refused it for good.
+    pub(super) refused: Vec<String>,
 }
 
 impl<T: Into<String>> From<T> for Undelivered {
@@ -37,11 +41,16 @@ impl<T: Into<String>> From<T> for Undelivered {
     }
 }
 
-/// Makes one attempt.
+/// Makes one attempt. `mailboxes` are those that get an e-mail; `None`: all.
+#[cfg_attr(
+    not(feature = "alerts"),
+    expect(unused_variables, reason = "no e-mail is sent")
+)]
 pub(super) async fn send(
     context: &NodeContext,
     name: &ReceiverName,
     notification: &Notification,
+    mailboxes: Option<&[String]>,
 ) -> Result<(), Undelivered> {
     let receiver = stored::receiver(&context.keys, &context.replica.store().view(), name)?;
     let sending = async move {
@@ -56,7 +65,9 @@ pub(super) async fn send(
                     .map_err(|error| error.to_string().into())
             }
             #[cfg(feature = "alerts")]
-            ReceiverKind::Email => email::send(&receiver, notification).await,
+            ReceiverKind::Email => {
+                email::send(&receiver, notification, mailboxes.unwrap_or(&receiver.to)).await
+            }
             #[cfg(feature = "alerts")]
             kind => webhook::post(&receiver, formats::json(kind, notification)).await,
             #[cfg(not(feature = "alerts"))]

@@ -1,23 +1,30 @@
-//! What a receiver has been told, and what it has to be told next. No clock is read here.
+//! What a receiver has been told, and what it is owed. All decisions about alerts are made here, without a clock or a network.
+//!
+//! A check takes two steps. The sender notes the messages that are [`due`], and from then on they are owed. Then a node makes
+//! an [`attempt`] to deliver them. Copies of a ledger can be merged in any order.
+
+mod attempt;
+mod due;
+mod waits;
 
 use std::{
     cmp::Reverse,
-    collections::{BTreeMap, HashSet},
+    collections::{BTreeSet, HashSet},
+    ops::RangeInclusive,
     time::Duration,
 };
 
 use holdfast_client::AlertRule;
 use holdfast_kernel::context::findings::Finding;
-use holdfast_model::finding::{Severity, shown_subject};
+use holdfast_model::finding::Severity;
 use holdfast_proto::{NodeId, limits::CLOCK_APART_MS};
 use serde::{Deserialize, Serialize};
 
-use super::{
-    delivery::Undelivered,
-    notification::{Alert, Change},
-};
+use self::attempt::Failure;
+pub(super) use self::{attempt::Attempt, waits::Waits};
+use super::notification::{Alert, Change};
 
-/// What a receiver has been told. Times are cluster time.
+/// Times are cluster time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Ledger {
@@ -25,12 +32,49 @@ pub(super) struct Ledger {
     firing: Vec<Sent>,
     /// Recently resolved ones, so that a merge with an older copy does not bring them back.
     resolved: Vec<Sent>,
+    /// Oldest first.
+    owed: Vec<Message>,
+    /// The messages that were owed most recently, each with the version that has ended that. Also for merges.
+    settled: Vec<(MessageId, u64)>,
+    /// The revision of the receiver that has heard of `firing`; 0: not known.
+    addressed_at: u64,
     /// The time of the last change. Grows with each change, whatever the clocks say.
     version: u64,
     pub(super) delivered_at_ms: u64,
     /// A node is sending, at most until then.
     claimed_until_ms: u64,
     pub(super) failure: Option<Failure>,
+}
+
+/// What one node knows at one check of the findings.
+pub(super) struct Check<'a> {
+    pub(super) node: NodeId,
+    pub(super) duty: Duty,
+    pub(super) now_ms: u64,
+    pub(super) findings: &'a [Finding],
+    pub(super) rule: &'a AlertRule,
+    pub(super) silence: Silence,
+    /// The mailboxes of the receiver. Other kinds of receivers have one recipient without a name.
+    pub(super) recipients: &'a [String],
+    /// The revisions of the receiver, up to the present one, that are known to have the same address.
+    pub(super) address: RangeInclusive<u64>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Duty {
+    /// Notes what is due, and tries first to deliver it.
+    Sender,
+    /// Delivers if another node has failed.
+    Substitute,
+    None,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Silence {
+    None,
+    /// Alertmanager would announce the end of alerts that are not repeated.
+    ExceptReminders,
+    Total,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,157 +92,36 @@ struct Sent {
     event: Option<String>,
 }
 
-/// The last delivery failed.
+/// The changes, or the reminders, that were due at one check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Failure {
-    pub(super) why: String,
-    attempts: u32,
-    retry_at_ms: u64,
-    /// Only this node pauses, since others may reach the receiver. `None`: all do.
-    node: Option<u64>,
+struct Message {
+    id: MessageId,
+    at_ms: u64,
+    alerts: Vec<Alert>,
+    /// The recipients that have it, or have refused it for good.
+    reached: BTreeSet<String>,
 }
 
-/// Since when each sent finding has been gone, by id and subject. Not replicated: a new sender waits again.
-pub(super) type Absences = BTreeMap<(String, String), u64>;
+/// The version of the ledger, and the node that has noted the message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+struct MessageId(u64, u64);
 
 impl Ledger {
-    /// The alerts that `sender` has to send now.
-    pub(super) fn due(
-        &self,
-        rule: &AlertRule,
-        findings: &[Finding],
-        sender: NodeId,
-        absences: &mut Absences,
-        now_ms: u64,
-    ) -> Vec<Alert> {
-        // A time in the future is from a wrong clock, and must not hold anything back.
-        let has_passed = |since_ms, time| {
-            Duration::from_millis(now_ms.saturating_sub(since_ms)) >= time
-                || since_ms > now_ms + CLOCK_APART_MS
-        };
-        let find = |id, subject| findings.iter().find(|finding| finding.is(id, subject));
-        let new = findings.iter().filter(|finding| {
-            rule.selects(finding.id, finding.severity)
-                && has_passed(finding.since_ms, rule.after)
-                && !self
-                    .firing
-                    .iter()
-                    .any(|sent| finding.is(&sent.id, &sent.subject))
-        });
-        let mut alerts: Vec<Alert> = new.map(Alert::from).collect();
-        let earlier = std::mem::take(absences);
-        // All reminders go into one notification.
-        let (mut reminders, mut is_reminder_due) = (Vec::new(), false);
-        for sent in &self.firing {
-            match find(&sent.id, &sent.subject) {
-                Some(finding) => {
-                    let alert = |change| Alert {
-                        change,
-                        since_ms: sent.since_ms,
-                        ..finding.into()
-                    };
-                    let is_selected = rule.selects(finding.id, finding.severity);
-                    if finding.severity != sent.severity {
-                        alerts.push(alert(Change::SeverityWas(sent.severity)));
-                    } else if is_selected && sent.is_earlier_event_than(finding) {
-                        alerts.push(alert(Change::Began));
-                    } else if is_selected {
-                        is_reminder_due |= has_passed(sent.sent_at_ms, rule.repeat);
-                        reminders.push(alert(Change::Continues));
-                    }
-                }
-                None if findings.iter().any(|finding| sent.is_hidden_by(finding)) => {
-                    // Alertmanager resolves what is not repeated.
-                    if rule.selects(&sent.id, sent.severity) {
-                        is_reminder_due |= has_passed(sent.sent_at_ms, rule.repeat);
-                        reminders.push(sent.alert(Change::Continues, "is not known to have ended"));
-                    }
-                }
-                None => {
-                    let key = (sent.id.clone(), sent.subject.clone());
-                    let since_ms = earlier.get(&key).copied().unwrap_or(now_ms);
-                    absences.insert(key, since_ms);
-                    alerts.extend(
-                        has_passed(since_ms, rule.after)
-                            .then(|| sent.alert(Change::Resolved, "has ended")),
-                    );
-                }
-            }
-        }
-        if is_reminder_due {
-            alerts.append(&mut reminders);
-        }
-        if self.is_paused(sender, now_ms) {
-            Vec::new()
-        } else {
-            alerts
-        }
-    }
-
-    /// Keeps all nodes from sending for `length`, or until the result is recorded.
-    pub(super) fn claim(&mut self, length: Duration, now_ms: u64) {
-        self.advance(now_ms);
-        self.claimed_until_ms = now_ms + length.as_millis() as u64;
-    }
-
-    /// Records the result of a delivery, and ends the claim.
-    pub(super) fn record(
+    /// Notes what is due. Returns what this node has to send now, and then keeps the others from sending for `claim`.
+    pub(super) fn decide(
         &mut self,
-        alerts: &[Alert],
-        result: Result<(), Undelivered>,
-        sender: NodeId,
-        now_ms: u64,
-    ) {
-        self.advance(now_ms);
-        self.claimed_until_ms = 0;
-        let attempts = self.failure.take().map_or(0, |failure| failure.attempts);
-        match result {
-            Ok(()) => {}
-            Err(Undelivered {
-                why,
-                is_partial: true,
-                ..
-            }) => {
-                self.failure = Some(Failure {
-                    why,
-                    attempts: 0,
-                    retry_at_ms: 0,
-                    node: None,
-                });
-            }
-            Err(Undelivered {
-                why, retry_after, ..
-            }) => {
-                let pause_ms = (FIRST_RETRY_MS << attempts.min(16)).min(MAX_RETRY_MS);
-                let asked = retry_after.unwrap_or_default().min(MAX_RETRY_AFTER);
-                self.failure = Some(Failure {
-                    why,
-                    attempts: attempts.saturating_add(1),
-                    retry_at_ms: now_ms + pause_ms.max(asked.as_millis() as u64),
-                    node: retry_after.is_none().then_some(sender.0),
-                });
-                return;
-            }
+        check: &Check<'_>,
+        waits: &mut Waits,
+        claim: Duration,
+    ) -> Option<Attempt> {
+        waits.observe(check, self.announced().values());
+        if check.duty == Duty::Sender {
+            self.note_due(check, waits);
         }
-        self.delivered_at_ms = now_ms;
-        for alert in alerts {
-            let event = self.event_of(alert);
-            let list = if alert.is_firing() {
-                &mut self.firing
-            } else {
-                &mut self.resolved
-            };
-            list.push(Sent {
-                id: alert.id.clone(),
-                subject: alert.subject.clone(),
-                severity: alert.severity,
-                since_ms: alert.since_ms,
-                sent_at_ms: now_ms,
-                version: self.version,
-                event,
-            });
-        }
-        self.keep_newest();
+        let attempt = self.next_attempt(check)?;
+        self.advance(check.now_ms);
+        self.claimed_until_ms = check.now_ms + claim.as_millis() as u64;
+        Some(attempt)
     }
 
     /// Ends the pause after a failed delivery.
@@ -211,6 +134,7 @@ impl Ledger {
     pub(super) fn merge(&mut self, other: Self) {
         if other.version > self.version {
             self.version = other.version;
+            self.addressed_at = other.addressed_at;
             self.claimed_until_ms = other.claimed_until_ms;
             self.failure = other.failure;
         }
@@ -218,26 +142,56 @@ impl Ledger {
         self.firing.extend(other.firing);
         self.resolved.extend(other.resolved);
         self.keep_newest();
+        self.settled.extend(other.settled);
+        for message in other.owed {
+            match self.owed.binary_search_by_key(&message.id, |it| it.id) {
+                Ok(known) => self.owed[known].reached.extend(message.reached),
+                Err(position) => self.owed.insert(position, message),
+            }
+        }
+        self.drop_settled();
+    }
+
+    /// Limits the size before the ledger is stored. Until then, each resolved or settled entry may cancel a stored one.
+    pub(super) fn pruned(&self) -> Self {
+        let mut pruned = self.clone();
+        pruned.resolved.truncate(MAX_ENDED);
+        pruned.settled.truncate(MAX_ENDED);
+        // The rest stays in the nodes' own copies until there is room.
+        let mut bytes = 0;
+        pruned.owed.retain(|message| {
+            bytes += message.bytes();
+            bytes <= MAX_STORED_BYTES
+        });
+        pruned
     }
 
     pub(super) fn to_json(&self) -> String {
         serde_json::to_string(self).expect("a ledger consists of text and numbers")
     }
 
-    fn event_of(&self, alert: &Alert) -> Option<String> {
-        match alert.change {
-            Change::Resolved => None,
-            // During an outage, a reminder has another description.
-            Change::Continues => {
-                let is_same = |sent: &&Sent| sent.id == alert.id && sent.subject == alert.subject;
-                self.firing.iter().find(is_same)?.event.clone()
-            }
-            _ => (alert.id == "service-moved").then(|| alert.description.clone()),
+    fn advance(&mut self, now_ms: u64) {
+        self.version = self.version.saturating_add(1).max(now_ms);
+    }
+
+    /// Ends the debt of some messages.
+    fn settle(&mut self, now_ms: u64, is_settled: impl Fn(&Message) -> bool) {
+        let ids = self.owed.iter().filter(|it| is_settled(it)).map(|it| it.id);
+        let ids = Vec::from_iter(ids);
+        if !ids.is_empty() {
+            self.advance(now_ms);
+            let version = self.version;
+            self.settled.extend(ids.into_iter().map(|id| (id, version)));
+            self.drop_settled();
         }
     }
 
-    fn advance(&mut self, now_ms: u64) {
-        self.version = self.version.saturating_add(1).max(now_ms);
+    fn drop_settled(&mut self) {
+        self.settled
+            .sort_by_key(|(id, version)| Reverse((*version, *id)));
+        let mut ids = BTreeSet::new();
+        self.settled.retain(|(id, _)| ids.insert(*id));
+        self.owed.retain(|message| !ids.contains(&message.id));
     }
 
     /// Keeps one entry for each finding. Among equal versions the first one wins, so a repeated merge changes nothing.
@@ -256,62 +210,69 @@ impl Ledger {
             }
         }
     }
+}
 
-    /// Limits the size before the ledger is stored. Until then, each resolved entry may cancel a stored one.
-    pub(super) fn pruned(&self) -> Self {
-        let mut pruned = self.clone();
-        pruned.resolved.truncate(MAX_RESOLVED);
-        pruned
+impl Check<'_> {
+    /// A time in the future is from a wrong clock, and must not hold anything back.
+    fn has_passed(&self, since_ms: u64, time: Duration) -> bool {
+        Duration::from_millis(self.now_ms.saturating_sub(since_ms)) >= time
+            || since_ms > self.now_ms + CLOCK_APART_MS
     }
 
-    /// A pause that ends too far in the future was written with a wrong clock, and does not count.
-    fn is_paused(&self, sender: NodeId, now_ms: u64) -> bool {
-        let lasts = |until_ms: u64, max_ms| (1..=max_ms).contains(&until_ms.saturating_sub(now_ms));
-        lasts(self.claimed_until_ms, MAX_RETRY_MS)
-            || self
-                .failure
-                .as_ref()
-                .is_some_and(|failure| match failure.node {
-                    Some(node) => node == sender.0 && lasts(failure.retry_at_ms, MAX_RETRY_MS),
-                    None => lasts(failure.retry_at_ms, MAX_RETRY_AFTER.as_millis() as u64),
-                })
+    fn finding_of(&self, sent: &Sent) -> Option<&Finding> {
+        let mut findings = self.findings.iter();
+        findings.find(|finding| finding.is(&sent.id, &sent.subject))
+    }
+
+    /// Whether another finding explains the absence of one. Nothing is known about the disk or the version of a node that is
+    /// down, and during an outage the sender may be cut off with an old state.
+    fn hides(&self, sent: &Sent) -> bool {
+        self.findings.iter().any(|other| match other.id {
+            "node-down" => other.subject == sent.subject || sent.id == "mixed-versions",
+            _ => other.is_outage(),
+        })
     }
 }
 
 impl Sent {
-    fn is_earlier_event_than(&self, finding: &Finding) -> bool {
-        self.event
-            .as_ref()
-            .is_some_and(|event| *event != finding.description)
-    }
-
-    /// Whether another finding explains its absence. Nothing is known about the disk or the version of a node that is down,
-    /// and during an outage the sender may be cut off with an old state.
-    fn is_hidden_by(&self, other: &Finding) -> bool {
-        match other.id {
-            "node-down" => other.subject == self.subject || self.id == "mixed-versions",
-            _ => other.is_outage(),
+    fn of(alert: &Alert, sent_at_ms: u64, version: u64) -> Self {
+        let is_move = alert.id == "service-moved" && alert.is_firing();
+        Self {
+            id: alert.id.clone(),
+            subject: alert.subject.clone(),
+            severity: alert.severity,
+            since_ms: alert.since_ms,
+            sent_at_ms,
+            version,
+            event: is_move.then(|| alert.description.clone()),
         }
     }
 
-    fn alert(&self, change: Change, state: &str) -> Alert {
-        Alert {
-            change,
-            id: self.id.clone(),
-            severity: self.severity,
-            subject: self.subject.clone(),
-            since_ms: self.since_ms,
-            description: format!("{}: {} {state}", shown_subject(&self.subject), self.id),
-            solution: String::new(),
-        }
+    fn finding(&self) -> (&str, &str) {
+        (&self.id, &self.subject)
     }
 }
 
-const FIRST_RETRY_MS: u64 = 10_000;
-const MAX_RETRY_MS: u64 = 10 * 60 * 1_000;
-/// The longest pause that a receiver can ask for.
-const MAX_RETRY_AFTER: Duration = Duration::from_secs(60 * 60);
-const MAX_RESOLVED: usize = 64;
+impl Message {
+    fn is_reminder(&self) -> bool {
+        let mut alerts = self.alerts.iter();
+        alerts.all(|alert| alert.change == Change::Continues)
+    }
 
+    fn has_reached(&self, recipients: &[String]) -> bool {
+        recipients.iter().all(|it| self.reached.contains(it))
+    }
+
+    fn bytes(&self) -> usize {
+        self.alerts.iter().map(Alert::bytes).sum()
+    }
+}
+
+const MAX_ENDED: usize = 64;
+/// Leaves room for the rest of the ledger in one value.
+const MAX_STORED_BYTES: usize = 640 * 1024;
+
+#[cfg(test)]
+mod simulation;
 #[cfg(test)]
 mod tests;

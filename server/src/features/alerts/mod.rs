@@ -2,12 +2,11 @@
 //!
 //! Invariants:
 //!
-//! 1. What a receiver has been told is in its ledger, a replicated key. A new sender continues from it.
-//! 2. The sender claims a ledger before it sends, and records the result afterwards. If it dies in between, the
-//!    notification is repeated and not lost.
-//! 3. No notification depends on a write. While writes fail, claims and results are in the memory of the nodes that reach
-//!    each other.
-//! 4. No error contains a URL, a password or the answer of a web server.
+//! 1. A message that was due stays owed to its receiver, at the present address, and any node may deliver it.
+//! 2. What a receiver is owed and has been told is in its ledger, a replicated key. A node claims the ledger before it sends, and
+//!    records the result afterwards. If it dies in between, the notification is repeated and not lost.
+//! 3. No notification depends on a write. While writes fail, the ledgers are in the folders of the nodes that reach each other.
+//! 4. No ledger or error contains a URL, a password or the answer of a web server.
 //!
 //! This is the only feature that takes its records from the SDK. Their public parsers return `AlertError`, which contains
 //! the client's `WriteError`, so they cannot move to `holdfast-model` without a change of signatures.
@@ -80,6 +79,7 @@ pub(crate) fn ledgers(context: &NodeContext) -> &UnrecordedLedgers {
 /// Sends the alerts that are due after each check, until the node stops.
 async fn notify(context: Arc<NodeContext>) {
     let (mut dispatcher, mut checks) = (Dispatcher::default(), context.findings.checks.subscribe());
+    ledgers(&context).load(&context).await;
     // A delivery is not cancelled: the next sender would repeat one that is not recorded.
     while let Some(Ok(())) = context.closing.run_until_cancelled(checks.changed()).await {
         let (status, findings) = checks.borrow_and_update().clone();
@@ -143,7 +143,7 @@ pub(crate) fn list(context: &NodeContext) -> Vec<v1::ReceiverStatus> {
 
 /// Sends a test notification from this node. On the leader, success ends the pause after a failed delivery.
 pub(crate) async fn test(context: &Arc<NodeContext>, name: &ReceiverName) -> Result<(), String> {
-    delivery::send(context, name, &Notification::test(context))
+    delivery::send(context, name, &Notification::test(context), None)
         .await
         .map_err(|error| error.why)?;
     let (mut ledger, revision) = context.read(|state| ledgers(context).merged(state, name));

@@ -1,9 +1,10 @@
 //! One message to one receiver.
 
-use std::time::Duration;
+use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 
 use holdfast_kernel::context::{NodeContext, findings::Finding};
 use holdfast_model::finding::{Severity, shown_subject};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
 /// The changes of findings that are sent together.
@@ -19,19 +20,22 @@ pub(super) struct Notification {
 }
 
 /// A change of one finding.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Alert {
     pub(super) change: Change,
     pub(super) id: String,
     pub(super) severity: Severity,
     pub(super) subject: String,
     pub(super) since_ms: u64,
+    /// Also set for the beginning of a finding, if that is sent only after its end.
+    pub(super) ended_ms: Option<u64>,
     pub(super) description: String,
     /// Empty if there is nothing to do.
     pub(super) solution: String,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub(super) enum Change {
     Began,
     SeverityWas(Severity),
@@ -41,7 +45,7 @@ pub(super) enum Change {
 
 impl Notification {
     pub(super) fn new(context: &NodeContext, mut alerts: Vec<Alert>, repeat: Duration) -> Self {
-        alerts.sort_by_key(|alert| std::cmp::Reverse((alert.is_firing(), alert.severity)));
+        sort_by_urgency(&mut alerts);
         let cluster = context.read(|state| Some(state.cluster()?.name.to_string()));
         Self {
             cluster: cluster.unwrap_or_default(),
@@ -59,6 +63,7 @@ impl Notification {
             severity: Severity::Notice,
             subject: context.name.to_string(),
             since_ms: context.replica.now_ms(),
+            ended_ms: None,
             description: format!(
                 "{}: this is a test; alerts from this node arrive",
                 context.name
@@ -100,6 +105,7 @@ impl Notification {
                 "severity": alert.severity,
                 "subject": alert.subject,
                 "since": rfc3339(alert.since_ms),
+                "ended": alert.ended_ms.map(rfc3339),
                 "description": alert.description,
                 "solution": alert.solution,
             })
@@ -120,8 +126,19 @@ impl Alert {
         self.change != Change::Resolved
     }
 
+    /// Its id and subject.
+    pub(super) fn finding(&self) -> (&str, &str) {
+        (&self.id, &self.subject)
+    }
+
+    /// Its size in a ledger.
+    pub(super) fn bytes(&self) -> usize {
+        serde_json::to_vec(self).map_or(0, |json| json.len())
+    }
+
     pub(super) fn label(&self) -> String {
         match self.change {
+            _ if self.is_firing() && self.ended_ms.is_some() => format!("was {}", self.severity),
             Change::Began => self.severity.to_string(),
             Change::SeverityWas(_) => format!("now {}", self.severity),
             Change::Continues => format!("still {}", self.severity),
@@ -138,10 +155,22 @@ impl From<&Finding> for Alert {
             severity: finding.severity,
             subject: finding.subject.clone(),
             since_ms: finding.since_ms,
+            ended_ms: None,
             description: finding.description.clone(),
             solution: finding.solution.clone(),
         }
     }
+}
+
+/// The alerts of one finding keep their order, so that the last one is true.
+fn sort_by_urgency(alerts: &mut [Alert]) {
+    let key = |alert: &Alert| (alert.id.clone(), alert.subject.clone());
+    let mut urgencies = BTreeMap::new();
+    for alert in &*alerts {
+        let urgency = urgencies.entry(key(alert)).or_insert(None);
+        *urgency = Some((alert.is_firing(), alert.severity)).max(*urgency);
+    }
+    alerts.sort_by_cached_key(|alert| Reverse(urgencies[&key(alert)]));
 }
 
 /// Formats a time in whole seconds.

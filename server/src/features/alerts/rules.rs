@@ -48,9 +48,12 @@ fn check(keys: &Keys, state: &State, key: &Key, is_node: bool) -> Result<(), Vio
     let violation = |error: AlertError| Violation(error.to_string());
     let name: ReceiverName = name.parse().map_err(violation)?;
     match folder {
-        "receivers" => stored::receiver(keys, state, &name)
-            .map(drop)
-            .map_err(Violation),
+        "receivers" => {
+            let receiver = stored::receiver(keys, state, &name);
+            #[cfg(feature = "alerts")]
+            let receiver = receiver.and_then(|it| super::delivery::check_addresses(&it));
+            receiver.map(drop).map_err(Violation)
+        }
         "rules" if stored::text(state, key).is_some() => {
             stored::rule(state, &name).map(drop).map_err(violation)
         }

@@ -155,7 +155,7 @@ async fn webhooks_and_mail_arrive_over_tls_and_credentials_stay_secret() {
     assert_eq!(found.status.code(), Some(1), "{found:?}");
 
     let partly = format!(
-        "{},gone@example.com,last@example.com",
+        "{},gone@example.com,busy@example.com,last@example.com",
         mail("smtp+plain", plain)
     );
     for (name, receiver) in [
@@ -173,10 +173,11 @@ async fn webhooks_and_mail_arrive_over_tls_and_credentials_stay_secret() {
         .success();
     }
     let _reporter = reject(&cluster.client().await.unwrap(), "a/");
+    until_printed(&servers, "MAIL busy@example.com anonymous Holdfast test, ").await;
     // A reminder follows only a delivery that counts. By then, a failed one has usually been repeated.
     until_printed(
         &servers,
-        "MAIL smtp+plain@example.com last@example.com anonymous Holdfast test, still",
+        "MAIL smtp+plain@example.com busy@example.com last@example.com anonymous Holdfast test, still",
     )
     .await;
     let printed = fs::read_to_string(servers.log()).unwrap();

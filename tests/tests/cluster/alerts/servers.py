@@ -36,14 +36,23 @@ class Web(BaseHTTPRequestHandler):
 
 
 class Mail:
-    async def handle_RCPT(self, _server: SMTP, _session: Session, envelope: Envelope, address: str, _options: list[str]) -> str:
+    has_deferred = False
+
+    async def handle_RCPT(self, _server: SMTP, session: Session, envelope: Envelope, address: str, _options: list[str]) -> str:
         if address.startswith("gone@"):
             return "550 no such mailbox"
+        if "." not in (session.host_name or ""):
+            return "504 the greeting has no full domain name"
+        if address.startswith("busy@") and not self.has_deferred:
+            self.has_deferred = True
+            return "450 try again later"
         envelope.rcpt_tos.append(address)
         return "250 OK"
 
     async def handle_DATA(self, _server: SMTP, session: Session, envelope: Envelope) -> str:
         message = email.message_from_bytes(envelope.original_content or b"", policy=email.policy.default)
+        if message["MIME-Version"] != "1.0":
+            return "554 no MIME-Version"
         login = "login" if session.authenticated else "anonymous"
         print("MAIL", *envelope.rcpt_tos, login, message["Subject"], repr(message.get_payload()), flush=True)
         return "250 OK"

@@ -1,71 +1,88 @@
 //! Sends e-mail over SMTP.
 
-use std::time::Duration;
+use std::{
+    net::{IpAddr, Ipv4Addr},
+    time::Duration,
+};
 
-use holdfast_client::AlertReceiver;
+use holdfast_client::{AlertReceiver, ReceiverKind};
 use http::Uri;
 use lettre::{
-    Message,
-    message::{Mailbox, header::ContentType},
+    Address, Message,
+    message::{Mailbox, SinglePart},
     transport::smtp::{
         self,
         authentication::{Credentials, DEFAULT_MECHANISMS},
         client::{AsyncSmtpConnection, CertificateStore, TlsParameters},
         commands::{Data, Mail, Rcpt},
         extension::{ClientId, MailBodyParameter, MailParameter},
+        response::{Code, Severity},
     },
 };
 use rustls::client::danger::ServerCertVerifier as _;
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
+use tokio::net::UdpSocket;
 
 use super::{Undelivered, formats, proxy::host, trust::Trusted};
 use crate::features::alerts::notification::Notification;
 
-/// Sends one message to all recipients that the server accepts.
+/// Sends one message to those of `mailboxes` that the server accepts.
 pub(super) async fn send(
     receiver: &AlertReceiver,
     notification: &Notification,
+    mailboxes: &[String],
 ) -> Result<(), Undelivered> {
-    let message = message(receiver, notification)?;
+    let body = formats::paragraphs(notification, usize::MAX).join("\n\n");
+    let message = message(receiver, notification.title(), body)?;
+    let addresses = mailboxes.iter().map(|it| Ok(mailbox(it)?.email));
+    let addresses = addresses.collect::<Result<Vec<_>, String>>()?;
     let mut connection = connect(receiver).await?;
-    let refused = transfer(&mut connection, &message).await.map_err(explain)?;
+    let answers = transfer(&mut connection, &message, &addresses).await;
+    let answers = answers.map_err(explain)?;
     drop(tokio::time::timeout(QUIT_TIMEOUT, connection.quit()).await);
-    if refused.is_empty() {
+
+    let (mut result, mut problems) = (Undelivered::default(), Vec::new());
+    for (mailbox, answer) in mailboxes.iter().zip(answers) {
+        match answer {
+            Ok(()) => result.accepted.push(mailbox.clone()),
+            Err(code) if code.severity == Severity::PermanentNegativeCompletion => {
+                problems.push(format!("refused {mailbox} ({code})"));
+                result.refused.push(mailbox.clone());
+            }
+            Err(code) => problems.push(format!("deferred {mailbox} ({code})")),
+        }
+    }
+    if problems.is_empty() {
         return Ok(());
     }
-    let is_partial = refused.len() < message.envelope().to().len();
-    let others = if is_partial {
-        " and accepted the others"
-    } else {
-        ""
-    };
-    let why = format!(
-        "the mail server refused {}{others}; check the addresses and its log",
-        refused.join(", ")
-    );
-    Err(Undelivered {
-        is_partial,
-        ..why.into()
-    })
+    let problems = problems.join(", ");
+    result.why = format!("the mail server {problems}; check the addresses and its log");
+    Err(result)
 }
 
-fn message(receiver: &AlertReceiver, notification: &Notification) -> Result<Message, String> {
-    let mailbox = |address: &str| {
-        let parsed = address.parse::<Mailbox>();
-        parsed.map_err(|_| {
-            format!("{address:?} is not an e-mail address; correct it with `kvctl alert set`")
-        })
-    };
+/// Fails unless a message can be made with the addresses of a receiver.
+pub(in crate::features::alerts) fn check_addresses(receiver: &AlertReceiver) -> Result<(), String> {
+    if receiver.kind == ReceiverKind::Email {
+        message(receiver, String::new(), String::new())?;
+    }
+    Ok(())
+}
+
+fn message(receiver: &AlertReceiver, subject: String, body: String) -> Result<Message, String> {
     let mut message = Message::builder()
         .from(mailbox(receiver.from.as_deref().unwrap_or_default())?)
-        .subject(notification.title())
-        .message_id(None)
-        .header(ContentType::TEXT_PLAIN);
+        .subject(subject)
+        .message_id(None);
     for address in &receiver.to {
         message = message.to(mailbox(address)?);
     }
-    let body = formats::paragraphs(notification, usize::MAX).join("\n\n");
-    message.body(body).map_err(|error| error.to_string())
+    let message = message.singlepart(SinglePart::plain(body));
+    message.map_err(|_| format!("no e-mail can have these addresses; {ADDRESS_ADVICE}"))
+}
+
+fn mailbox(address: &str) -> Result<Mailbox, String> {
+    let parsed = address.parse();
+    parsed.map_err(|_| format!("{address:?} is not an e-mail address; {ADDRESS_ADVICE}"))
 }
 
 /// Connects, verifies the server, and logs in.
@@ -107,10 +124,8 @@ async fn danger_connect_unverified(url: &Uri) -> Result<AsyncSmtpConnection, smt
         Some("smtps") => (Some(tls), None, smtp::SUBMISSIONS_PORT),
         _ => (None, Some(tls), smtp::SUBMISSION_PORT),
     };
-    let (server, own_name) = (
-        (host(url), url.port_u16().unwrap_or(default_port)),
-        ClientId::default(),
-    );
+    let server = (host(url), url.port_u16().unwrap_or(default_port));
+    let own_name = own_name(server).await;
     let mut connection =
         AsyncSmtpConnection::connect_tokio1(server, None, &own_name, implicit, None).await?;
     if let Some(tls) = starttls {
@@ -119,15 +134,16 @@ async fn danger_connect_unverified(url: &Uri) -> Result<AsyncSmtpConnection, smt
     Ok(connection)
 }
 
-/// Returns the refused recipients with the server's codes. lettre's own `send` gives up at the first one.
+/// Returns the server's answer for each address. lettre's own `send` gives up at the first refusal.
 async fn transfer(
     connection: &mut AsyncSmtpConnection,
     message: &Message,
-) -> Result<Vec<String>, smtp::Error> {
+    addresses: &[Address],
+) -> Result<Vec<Result<(), Code>>, smtp::Error> {
     let (envelope, text) = (message.envelope(), message.formatted());
     let mut options = Vec::new();
-    let mut addresses = envelope.to().iter().chain(envelope.from());
-    if addresses.any(|address| !address.to_string().is_ascii()) {
+    let mut all = envelope.to().iter().chain(envelope.from());
+    if all.any(|address| !address.to_string().is_ascii()) {
         options.push(MailParameter::SmtpUtfEight);
     }
     if !text.is_ascii() {
@@ -136,17 +152,46 @@ async fn transfer(
     connection
         .command(Mail::new(envelope.from().cloned(), options))
         .await?;
-    let mut refused = Vec::new();
-    for to in envelope.to() {
-        if let Err(error) = connection.command(Rcpt::new(to.clone(), Vec::new())).await {
-            refused.push(format!("{to} ({})", error.status().ok_or(error)?));
-        }
+    let mut answers = Vec::new();
+    for to in addresses {
+        answers.push(
+            match connection.command(Rcpt::new(to.clone(), Vec::new())).await {
+                Ok(_) => Ok(()),
+                Err(error) => Err(error.status().ok_or(error)?),
+            },
+        );
     }
-    if refused.len() < envelope.to().len() {
+    if answers.iter().any(Result::is_ok) {
         connection.command(Data).await?;
         connection.message(&text).await?;
     }
-    Ok(refused)
+    Ok(answers)
+}
+
+/// The name for the greeting: a full domain name, or else the address from which this node reaches the server (RFC 5321, 2.3.5).
+async fn own_name(server: (&str, u16)) -> ClientId {
+    let host_name = ClientId::default();
+    if matches!(&host_name, ClientId::Domain(name) if name.contains('.')) {
+        return host_name;
+    }
+    match own_address(server).await {
+        Some(IpAddr::V6(address)) => ClientId::Ipv6(address),
+        Some(IpAddr::V4(address)) => ClientId::Ipv4(address),
+        None => ClientId::Ipv4(Ipv4Addr::LOCALHOST),
+    }
+}
+
+/// Asks the routing table, and sends nothing.
+async fn own_address(server: (&str, u16)) -> Option<IpAddr> {
+    let server = tokio::net::lookup_host(server).await.ok()?.next()?;
+    let any = if server.is_ipv4() {
+        "0.0.0.0:0"
+    } else {
+        "[::]:0"
+    };
+    let socket = UdpSocket::bind(any).await.ok()?;
+    socket.connect(server).await.ok()?;
+    Some(socket.local_addr().ok()?.ip())
 }
 
 fn explain(error: smtp::Error) -> String {
@@ -162,5 +207,6 @@ fn explain(error: smtp::Error) -> String {
     }
 }
 
+const ADDRESS_ADVICE: &str = "write an address like ops@example.com, or Ops <ops@example.com>";
 const PLAIN: &str = "smtp+plain";
 const QUIT_TIMEOUT: Duration = Duration::from_secs(1);

@@ -1,11 +1,12 @@
 //! Notifications in the formats of other systems. Descriptions contain text from clients, so chats get them in elements
 //! without markup.
 
+use std::collections::BTreeMap;
+
 use holdfast_client::ReceiverKind;
-use holdfast_model::finding::Severity;
 use serde_json::{Value as Json, json};
 
-use crate::features::alerts::notification::{Alert, Change, Notification, rfc3339};
+use crate::features::alerts::notification::{Change, Notification, rfc3339};
 
 /// The body of a request.
 pub(super) fn json(kind: ReceiverKind, notification: &Notification) -> Json {
@@ -20,12 +21,15 @@ pub(super) fn json(kind: ReceiverKind, notification: &Notification) -> Json {
 /// Plain text for at most `limit` alerts, and a footer.
 pub(super) fn paragraphs(notification: &Notification, limit: usize) -> Vec<String> {
     let shown = notification.alerts.iter().take(limit).map(|alert| {
-        let text = format!(
+        let mut text = format!(
             "{}: {}\nSince: {}",
             alert.label().to_uppercase(),
             alert.description,
             rfc3339(alert.since_ms)
         );
+        if let Some(ended_ms) = alert.ended_ms {
+            text += &format!("\nEnded: {}", rfc3339(ended_ms));
+        }
         match alert.solution.as_str() {
             "" => text,
             solution => format!("{text}\nRun: {solution}"),
@@ -40,41 +44,50 @@ pub(super) fn paragraphs(notification: &Notification, limit: usize) -> Vec<Strin
     shown.chain(more).chain([footer]).collect()
 }
 
-/// For `POST /api/v2/alerts`.
+/// For `POST /api/v2/alerts`. Labels identify an alert, so each severity of a finding has one entry.
 fn alertmanager(notification: &Notification) -> Json {
-    let entry = |alert: &Alert, severity: Severity, ends_ms: u64| {
-        json!({
-            "labels": {
-                "alertname": "HoldfastFinding",
-                "cluster": notification.cluster,
-                "id": alert.id,
-                "subject": alert.subject,
-                "severity": severity,
-            },
-            "annotations": { "summary": alert.description, "solution": alert.solution },
-            "startsAt": rfc3339(alert.since_ms.min(ends_ms)),
-            "endsAt": rfc3339(ends_ms),
-        })
-    };
+    let now_ms = notification.at_ms;
     // Alertmanager resolves an alert at its end, so that has to outlast late reminders.
-    let (now_ms, valid_ms) = (
-        notification.at_ms,
-        3 * notification.repeat.as_millis() as u64,
-    );
-    let mut entries = Vec::new();
+    let lasting_ms = now_ms + 3 * notification.repeat.as_millis() as u64;
+    let mut entries = BTreeMap::new();
     for alert in &notification.alerts {
-        let ends_ms = if alert.is_firing() {
-            now_ms + valid_ms
-        } else {
-            now_ms
+        let ended = match alert.change {
+            Change::SeverityWas(earlier) => Some(earlier),
+            Change::Resolved => Some(alert.severity),
+            Change::Began | Change::Continues => None,
         };
-        entries.push(entry(alert, alert.severity, ends_ms));
-        // Labels identify an alert, so the one with the earlier severity ends.
-        if let Change::SeverityWas(earlier) = alert.change {
-            entries.push(entry(alert, earlier, now_ms));
+        if let Some(severity) = ended {
+            // It would tell nobody of an alert that has already ended when it arrives.
+            (entries.entry((alert.finding(), severity)))
+                .and_modify(|(_, ends_ms)| *ends_ms = now_ms + LATE_ALERT_MS)
+                .or_insert((alert, now_ms));
+        }
+        if alert.is_firing() {
+            entries.insert((alert.finding(), alert.severity), (alert, lasting_ms));
         }
     }
-    entries.into()
+    let entries = entries
+        .into_iter()
+        .map(|((_, severity), (alert, ends_ms))| {
+            let mut annotations =
+                json!({ "summary": alert.description, "solution": alert.solution });
+            if let Some(ended_ms) = alert.ended_ms {
+                annotations["ended"] = rfc3339(ended_ms).into();
+            }
+            json!({
+                "labels": {
+                    "alertname": "HoldfastFinding",
+                    "cluster": notification.cluster,
+                    "id": alert.id,
+                    "subject": alert.subject,
+                    "severity": severity,
+                },
+                "annotations": annotations,
+                "startsAt": rfc3339(alert.since_ms.min(ends_ms)),
+                "endsAt": rfc3339(ends_ms),
+            })
+        });
+    entries.collect()
 }
 
 fn slack(notification: &Notification) -> Json {
@@ -117,14 +130,18 @@ fn teams(notification: &Notification) -> Json {
 
 /// Slack and Teams refuse long messages.
 const MAX_IN_CHAT: usize = 10;
+/// How long an alert fires that has already ended. By default, Alertmanager looks at a group every five minutes.
+const LATE_ALERT_MS: u64 = 6 * 60 * 1_000;
 
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
 
     use holdfast_kernel::context::findings::Finding;
+    use holdfast_model::finding::Severity;
 
     use super::*;
+    use crate::features::alerts::notification::Alert;
 
     fn notification(change: Change, count: usize) -> Notification {
         let finding = Finding::new(
@@ -177,8 +194,23 @@ mod tests {
     #[test]
     fn a_new_severity_ends_the_earlier_alert_in_alertmanager() {
         let entries = alertmanager(&notification(Change::SeverityWas(Severity::Warning), 1));
-        assert_eq!(entries[0]["endsAt"], "1970-01-01T00:04:00Z");
-        assert_eq!(entries[1]["labels"]["severity"], "warning");
-        assert_eq!(entries[1]["endsAt"], "1970-01-01T00:01:00Z");
+        assert_eq!(entries[0]["labels"]["severity"], "warning");
+        assert_eq!(entries[0]["endsAt"], "1970-01-01T00:01:00Z");
+        assert_eq!(entries[1]["endsAt"], "1970-01-01T00:04:00Z");
+    }
+
+    #[test]
+    fn a_late_alert_has_its_end_and_still_fires_in_alertmanager() {
+        let mut notification = notification(Change::Began, 2);
+        notification.alerts[1].change = Change::Resolved;
+        for alert in &mut notification.alerts {
+            alert.ended_ms = Some(30_000);
+        }
+        let text = &paragraphs(&notification, 1)[0];
+        assert!(text.starts_with("WAS CRITICAL") && text.contains("Ended: 1970-01-01T00:00:30Z"));
+        let entries = alertmanager(&notification);
+        assert_eq!(entries.as_array().unwrap().len(), 1);
+        assert_eq!(entries[0]["endsAt"], "1970-01-01T00:07:00Z");
+        assert_eq!(entries[0]["annotations"]["ended"], "1970-01-01T00:00:30Z");
     }
 }

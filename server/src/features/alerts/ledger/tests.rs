@@ -1,14 +1,18 @@
 use super::*;
+use crate::features::alerts::delivery::Undelivered;
 
 #[derive(Default)]
 struct Receiver {
     rule: AlertRule,
     ledger: Ledger,
-    absences: Absences,
+    waits: Waits,
     is_broken: bool,
+    is_silenced: bool,
     retry_after: Option<Duration>,
     sender: u64,
     description: &'static str,
+    /// Since which revision it has had its address, and its present one.
+    revisions: [u64; 2],
 }
 
 impl Receiver {
@@ -17,31 +21,41 @@ impl Receiver {
         let findings = findings
             .iter()
             .map(|(id, severity)| Finding::new(id, *severity, "n2", self.description, ""));
-        let (findings, now_ms) = (findings.collect::<Vec<_>>(), second * 1_000);
-        let alerts = self.ledger.due(
-            &self.rule,
-            &findings,
-            NodeId(self.sender),
-            &mut self.absences,
-            now_ms,
-        );
-        if !alerts.is_empty() {
-            let result = if self.is_broken {
-                Err(Undelivered {
-                    retry_after: self.retry_after,
-                    ..Undelivered::default()
-                })
-            } else {
-                Ok(())
-            };
-            self.ledger
-                .record(&alerts, result, NodeId(self.sender), now_ms);
-        }
+        let alerts = self.check(second, &findings.collect::<Vec<_>>());
         alerts.iter().map(|alert| alert.change).collect()
+    }
+
+    fn check(&mut self, second: u64, findings: &[Finding]) -> Vec<Alert> {
+        let check = Check {
+            node: NodeId(self.sender),
+            duty: Duty::Sender,
+            now_ms: second * 1_000,
+            findings,
+            rule: &self.rule,
+            silence: if self.is_silenced {
+                Silence::ExceptReminders
+            } else {
+                Silence::None
+            },
+            recipients: &[String::new()],
+            address: self.revisions[0] + 1..=self.revisions[1] + 1,
+        };
+        let claim = Duration::from_secs(25);
+        let Some(attempt) = self.ledger.decide(&check, &mut self.waits, claim) else {
+            return Vec::new();
+        };
+        let failure = Undelivered {
+            retry_after: self.retry_after,
+            ..Undelivered::default()
+        };
+        let result = if self.is_broken { Err(failure) } else { Ok(()) };
+        self.ledger.record(&attempt, result, check.now_ms);
+        attempt.alerts
     }
 }
 
 const SLOW: (&str, Severity) = ("disk-slow", Severity::Warning);
+const WORSE: (&str, Severity) = (SLOW.0, Severity::Critical);
 const DOWN: (&str, Severity) = ("node-down", Severity::Warning);
 const HOUR: u64 = 3_600;
 
@@ -52,8 +66,9 @@ fn a_finding_is_sent_once_repeated_and_resolved() {
     assert_eq!(receiver.at(60, &[SLOW]), [Change::Began]);
     assert_eq!(receiver.at(4 * HOUR, &[SLOW]), []);
     assert_eq!(receiver.at(4 * HOUR + 60, &[SLOW]), [Change::Continues]);
+    assert_eq!(receiver.at(5 * HOUR, &[WORSE]), []);
     assert_eq!(
-        receiver.at(5 * HOUR, &[(SLOW.0, Severity::Critical)]),
+        receiver.at(5 * HOUR + 60, &[WORSE]),
         [Change::SeverityWas(SLOW.1)]
     );
     assert_eq!(receiver.at(6 * HOUR, &[]), []);
@@ -193,4 +208,74 @@ fn reminders_continue_after_the_time_was_set_back() {
     assert_eq!(receiver.at(7_000 * HOUR, &[SLOW]), [Change::Began]);
     assert_eq!(receiver.at(HOUR, &[SLOW]), [Change::Continues]);
     assert_eq!(receiver.at(2 * HOUR, &[SLOW]), []);
+}
+
+#[test]
+fn an_old_finding_that_reaches_the_severity_of_the_rule_waits() {
+    let mut receiver = Receiver::default();
+    receiver.rule.severity = Severity::Critical;
+    for (second, finding) in [
+        (60, SLOW),
+        (100, WORSE),
+        (150, SLOW),
+        (200, WORSE),
+        (259, WORSE),
+    ] {
+        assert_eq!(receiver.at(second, &[finding]), []);
+    }
+    assert_eq!(receiver.at(260, &[WORSE]), [Change::Began]);
+}
+
+#[test]
+fn a_finding_that_gets_worse_during_a_silence_keeps_its_reminders() {
+    let mut receiver = Receiver::default();
+    receiver.at(60, &[SLOW]);
+    receiver.is_silenced = true;
+    receiver.at(100, &[WORSE]);
+    assert_eq!(receiver.at(5 * HOUR, &[WORSE]), [Change::Continues]);
+    receiver.is_silenced = false;
+    assert_eq!(
+        receiver.at(6 * HOUR, &[WORSE]),
+        [Change::SeverityWas(SLOW.1)]
+    );
+}
+
+#[test]
+fn only_a_new_address_hears_of_the_present_findings_again() {
+    let mut receiver = Receiver::default();
+    receiver.at(60, &[SLOW]);
+    receiver.revisions = [0, 5];
+    assert_eq!(receiver.at(63, &[SLOW]), []);
+    receiver.revisions = [7, 7];
+    assert_eq!(receiver.at(66, &[SLOW]), [Change::Began]);
+    assert_eq!(receiver.at(69, &[SLOW]), []);
+}
+
+#[test]
+fn a_full_ledger_still_takes_a_critical_finding() {
+    let mut receiver = Receiver {
+        is_broken: true,
+        ..Receiver::default()
+    };
+    receiver.rule.after = Duration::ZERO;
+    let text = "x".repeat(1_000);
+    for second in 0..300 {
+        let flapping = Finding::new(SLOW.0, SLOW.1, second.to_string(), &text, "");
+        receiver.check(second, &[flapping]);
+    }
+    receiver.at(300, &[("disk-full", Severity::Critical)]);
+    receiver.at(301, &[]);
+    let bytes = receiver.ledger.to_json().len();
+    assert!(
+        bytes < due::MAX_BYTES + due::CRITICAL_RESERVE_BYTES,
+        "{bytes}"
+    );
+
+    receiver.is_broken = false;
+    let late = receiver.check(HOUR, &[]);
+    let critical = late.iter().find(|it| it.id == "disk-full").unwrap();
+    assert_eq!(
+        (critical.change, critical.ended_ms),
+        (Change::Began, Some(301_000))
+    );
 }
