@@ -20,7 +20,8 @@ pub enum Encryption {
 
 /// Writes a certificate, its chain and its private key as PKCS#12, encrypted with AES-256.
 ///
-/// `alias` names the entry, as Java's `keytool` shows it.
+/// `alias` names the entry, as Java's `keytool` shows it. The password must consist of printable ASCII characters, because Java
+/// takes no others.
 ///
 /// ```no_run
 /// use holdfast_client::{Client, certificates::keystore};
@@ -55,6 +56,11 @@ pub fn write_all(
     password: &str,
     encryption: Encryption,
 ) -> Result<Vec<u8>, CertificateError> {
+    if !password.bytes().all(|byte| (b' '..=b'~').contains(&byte)) {
+        return Err(CertificateError::Password(
+            "Java cannot open a PKCS#12 file with this password; choose one of printable ASCII characters",
+        ));
+    }
     let failed = |error: p12_keystore::error::Error| CertificateError::Damaged {
         what: "certificate",
         why: error.to_string(),

@@ -27,6 +27,8 @@ pub mod keystore;
 mod message;
 mod pair;
 mod path;
+#[cfg(feature = "keystore")]
+mod pbmac1;
 mod pem;
 #[cfg(feature = "keystore")]
 mod protected;

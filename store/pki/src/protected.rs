@@ -8,6 +8,7 @@ use super::{
     CertificateError, PrivateKey,
     ber::{CONTEXT_0, Element, OCTET_STRING, SEQUENCE, encode},
     file::Found,
+    pbmac1::Pbmac1,
 };
 
 /// `None` if the value has another format.
@@ -16,6 +17,12 @@ pub(crate) fn read(
     password: Option<&str>,
 ) -> Option<Result<Found, CertificateError>> {
     match element.children()?[..] {
+        [version, content, mac]
+            if version.raw == VERSION
+                && let Some(mac) = Pbmac1::of(mac) =>
+        {
+            Some(with_pbmac1(content, &mac, password))
+        }
         [version, content, ..] if version.raw == VERSION => {
             Some(pkcs12(element, content, password))
         }
@@ -24,6 +31,30 @@ pub(crate) fn read(
         }
         _ => None,
     }
+}
+
+/// The library gets the verified content without its MAC.
+fn with_pbmac1(
+    content: Element<'_>,
+    mac: &Pbmac1<'_>,
+    password: Option<&str>,
+) -> Result<Found, CertificateError> {
+    let signed = typed(content).and_then(|(_, data)| data.octets());
+    let signed = Zeroizing::new(signed.unwrap_or_default());
+    match (mac.matches(&signed, password.unwrap_or_default()), password) {
+        (Some(true), _) => {}
+        (Some(false), None) => return Err(CertificateError::PasswordNeeded),
+        (Some(false), _) => return Err(WRONG_PASSWORD),
+        (None, _) => {
+            return Err(CertificateError::Password(
+                "this PKCS#12 file uses PBMAC1 with other parameters than PBKDF2 and SHA-256, SHA-384 or SHA-512; convert it \
+                 with `openssl pkcs12 -nomacver -in FILE -out new.pem`",
+            ));
+        }
+    }
+    let file = Zeroizing::new(encode(SEQUENCE, &[VERSION, content.raw]));
+    let (file, _) = Element::first(&file).ok_or(CertificateError::Unknown)?;
+    pkcs12(file, content, password)
 }
 
 fn pkcs12(
@@ -43,14 +74,15 @@ fn pkcs12(
         }
         opened => opened,
     };
+    // Without a MAC, a wrong password can cause any error.
+    let lacks_mac = file.children().is_some_and(|parts| parts.len() == 2);
     match (opened, password) {
         (Ok(archive), _) => found(&archive),
         (Err(Error::MacError(_) | Error::UnpadError), None) => {
             Err(CertificateError::PasswordNeeded)
         }
-        (Err(Error::MacError(_)), _) => Err(CertificateError::Password(
-            "the password is wrong for this file",
-        )),
+        (Err(_), None) if lacks_mac => Err(CertificateError::PasswordNeeded),
+        (Err(Error::MacError(_)), _) => Err(WRONG_PASSWORD),
         (Err(_), _) => Err(CertificateError::Password(
             "this PKCS#12 file has an unsupported encryption or encoding, or the password is wrong; convert it with \
              `openssl pkcs12 -legacy -in FILE -out new.pem`",
@@ -148,10 +180,12 @@ fn without_mac(safes: &[u8]) -> Vec<u8> {
     encode(SEQUENCE, &[VERSION, &data(&encode(SEQUENCE, &[safes]))])
 }
 
+const WRONG_PASSWORD: CertificateError =
+    CertificateError::Password("the password is wrong for this file");
 const VERSION: &[u8] = &[2, 1, 3];
 /// 1.2.840.113549.1.7.1
 const DATA: &[u8] = &[6, 9, 0x2A, 0x86, 0x48, 0x86, 0xF7, 0x0D, 1, 7, 1];
 /// 1.2.840.113549.1.12.10.1.2
 const SHROUDED_KEY: &[u8] = &[6, 11, 0x2A, 0x86, 0x48, 0x86, 0xF7, 0x0D, 1, 12, 10, 1, 2];
 /// As in the library for PKCS#12.
-const MAX_ITERATIONS: u32 = 1_000_000;
+pub(crate) const MAX_ITERATIONS: u32 = 1_000_000;

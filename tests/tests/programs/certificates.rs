@@ -12,6 +12,7 @@ mod guide;
 mod keys;
 mod leaks;
 mod model;
+mod pkcs12;
 mod renewal;
 mod year;
 
