@@ -4084,6 +4084,21 @@ pub struct NodeReport {
     /// of an embedded or listed replica: why the keys in its folder lack protection
     #[prost(string, tag = "40")]
     pub unprotected: ::prost::alloc::string::String,
+    /// its last verification of each audit log
+    #[prost(message, repeated, tag = "41")]
+    pub audit_verdicts: ::prost::alloc::vec::Vec<AuditVerdict>,
+}
+/// The result of verifying the audit log of a member.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AuditVerdict {
+    #[prost(uint64, tag = "1")]
+    pub member: u64,
+    /// cluster time
+    #[prost(uint64, tag = "2")]
+    pub at_ms: u64,
+    /// 0: the log was intact
+    #[prost(uint64, tag = "3")]
+    pub damages: u64,
 }
 /// A client whose certificate was refused in the last minutes.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -11216,6 +11231,9 @@ pub struct FleetEntry {
     /// when two processes last reported alternately under one instance name; 0: never
     #[prost(uint64, tag = "6")]
     pub shared_at_ms: u64,
+    /// revision of the change that the report rejects; 0: not known
+    #[prost(uint64, tag = "7")]
+    pub rejected: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FleetPrefix {
@@ -12207,6 +12225,9 @@ pub struct BackupFile {
     /// why the header cannot be read; empty: no problem
     #[prost(string, tag = "14")]
     pub problem: ::prost::alloc::string::String,
+    /// why its last verification or test restore has failed; empty: none has
+    #[prost(string, tag = "15")]
+    pub failed_test: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateBackupRequest {

@@ -226,6 +226,7 @@ impl StoredReport {
     /// Converts to the wire format, which is also the format of snapshot rows.
     pub fn to_wire(&self, identity: &str) -> v1::FleetEntry {
         v1::FleetEntry {
+            rejected: 0,
             report: Some(self.report.to_wire()),
             identity: identity.to_owned(),
             heard_at_ms: self.received_at.as_millis(),

@@ -69,6 +69,7 @@ pub const IDS: &[&str] = &[
     "time-jumped",
     "keyring-closed",
     "audit-failed",
+    "audit-damaged",
     "audit-nearly-full",
     "audit-not-copied",
     "audit-not-forwarded",

@@ -72,6 +72,8 @@ pub struct BackupFile {
     pub cluster: String,
     /// Why the header of the backup cannot be read; empty: it can be read.
     pub problem: String,
+    /// Why the last verification or test restore of the backup has failed; `None`: none has.
+    pub failed_test: Option<String>,
 }
 
 /// The backups on all members.
@@ -273,6 +275,7 @@ impl BackupFile {
             state_hash: wire.state_hash.to_vec(),
             cluster: wire.cluster_id,
             problem: wire.problem,
+            failed_test: Some(wire.failed_test).filter(|why| !why.is_empty()),
         }
     }
 }

@@ -78,6 +78,9 @@ pub struct FleetEntry {
     pub since: Timestamp,
     /// The latest revision under the prefix; 0: not known.
     pub newest: u64,
+    /// The revision of the change that the instance has rejected; 0: none, or not known. Unlike [`Report::offered`], it does
+    /// not count writes to other prefixes.
+    pub rejected: u64,
     /// Whether two processes use the same instance name. Each needs its own.
     pub is_shared: bool,
 }
@@ -249,6 +252,7 @@ impl FleetEntry {
             heard: Duration::from_millis(now.millis_since(heard_at)),
             since: Timestamp::from_millis(wire.since_ms),
             newest: newest.get(&report.prefix).copied().unwrap_or_default(),
+            rejected: wire.rejected,
             is_shared: wire.shared_at_ms != 0
                 && now.millis_since(Timestamp::from_millis(wire.shared_at_ms))
                     < limits::FLEET_STALE_MS,

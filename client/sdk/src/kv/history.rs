@@ -23,6 +23,8 @@ pub struct Version {
     pub entry: Entry,
     /// Whether this version is a deletion.
     pub deleted: bool,
+    /// Whether this version is a secret that was destroyed. Only a history with [values](HistoryOptions::values) tells that.
+    pub destroyed: bool,
     /// The BLAKE3-256 hash of the typed value; empty for a deletion, and for a plain version that a secret has followed.
     pub digest: Vec<u8>,
 }
@@ -355,8 +357,10 @@ impl Client {
 
 impl Version {
     fn from_wire(wire: v1::Version) -> Result<Self, InvalidResponse> {
+        let entry = Entry::from_wire(wire.entry.ok_or(InvalidResponse("version"))?)?;
         Ok(Self {
-            entry: Entry::from_wire(wire.entry.ok_or(InvalidResponse("version"))?)?,
+            destroyed: wire.withdrawn && entry.is_secret(),
+            entry,
             deleted: wire.deleted,
             digest: if wire.deleted {
                 Vec::new()

@@ -130,6 +130,13 @@ impl audit_server::Audit for AuditService {
             return Err(missing(NodeId(wanted)));
         }
         let reports = futures::future::join_all(checks).await;
+        let context = self.context.clone();
+        let reports = on_blocking_thread(move || {
+            let (folder, now_ms) = (context.dir.path(), context.replica.now_ms());
+            context.audit.verdicts.add(folder, &reports, now_ms);
+            Ok(reports)
+        });
+        let reports = reports.await?;
         Ok(Response::new(v1::AuditVerifyResponse {
             header: self.context.header(state.revision()),
             reports,

@@ -45,6 +45,7 @@ mod retention;
 pub mod search;
 pub(crate) mod segment;
 pub mod settings;
+mod verdicts;
 pub(crate) mod verify;
 
 use std::{
@@ -95,6 +96,7 @@ pub struct Audit {
     settled_ms: Arc<AtomicU64>,
     copies: Mutex<BTreeMap<NodeId, Arc<LogCopy>>>,
     pub risks: Mutex<Risks>,
+    pub(crate) verdicts: verdicts::Verdicts,
 }
 
 /// A log that can be read: the node's own, or its copy of another.
@@ -142,6 +144,7 @@ impl Audit {
             settled_ms,
             copies: Mutex::default(),
             risks: Mutex::default(),
+            verdicts: verdicts::Verdicts::default(),
         })
     }
 

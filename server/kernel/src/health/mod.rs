@@ -3,6 +3,7 @@
 //! Findings are a function of the replicated state, the reports of the reachable nodes, and the time. Every node computes
 //! them by itself, so they are available without a quorum. The API, metrics and alerts only present them.
 
+mod audit;
 mod capacity;
 mod cluster;
 pub mod expiry;
@@ -82,6 +83,7 @@ pub async fn check(context: &Arc<NodeContext>) -> Result<Checked, Status> {
             status: &status,
             now,
         };
+        findings.extend(audit::findings(&survey));
         findings.extend(
             context
                 .features

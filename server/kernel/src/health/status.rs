@@ -303,6 +303,7 @@ fn own_report(context: &NodeContext) -> v1::NodeReport {
         audit_space_problem: risks.space,
         audit_copy_problem: risks.copy,
         audit_syslog_problem: risks.syslog,
+        audit_verdicts: context.audit.verdicts.to_wire(dir.path()),
         request_problem: context.outage.problem().unwrap_or_default(),
         pending_sync_ms: health.pending_sync.as_millis() as u64,
         failovers: health.failovers as u64,

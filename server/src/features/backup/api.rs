@@ -231,8 +231,7 @@ pub(crate) async fn check(
     let (begun, checking) = (Instant::now(), context.clone());
     let checked = blocking(move || {
         let path = backup::of(&checking).folder().find(&request.name)?;
-        let drilled_at_ms = request.drill.then(|| checking.replica.now_ms());
-        let found = backup::of(&checking).test(&path, &checking.keys, drilled_at_ms)?;
+        let found = backup::of(&checking).test(&path, &checking, request.drill)?;
         let read = BackupReader::open(&path);
         Ok((describe(&checking, &Listed { path, read }), found))
     });
@@ -295,6 +294,9 @@ fn describe(context: &NodeContext, listed: &Listed) -> v1::BackupFile {
         member: context.id.0,
         member_name: context.name.to_string(),
         name: name.to_string_lossy().into_owned(),
+        failed_test: backup::of(context)
+            .failed_test(&listed.path)
+            .unwrap_or_default(),
         ..v1::BackupFile::default()
     };
     match &listed.read {

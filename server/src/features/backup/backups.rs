@@ -21,7 +21,7 @@ use tokio::sync::MutexGuard;
 
 use super::{
     BackupError, BackupReader, Content, Drilled, Lock, Trust, copy::CopyCommands, drill,
-    folder::Folder, verify,
+    failed_tests::FailedTests, folder::Folder, verify,
 };
 
 /// The backups of a running node.
@@ -31,6 +31,7 @@ pub(crate) struct Backups {
     /// Backups are made and verified one at a time, to limit disk load.
     busy: tokio::sync::Mutex<()>,
     problem: Mutex<String>,
+    failed_tests: FailedTests,
     newest_at_ms: AtomicU64,
     newest_revision: AtomicU64,
     drilled_at_ms: AtomicU64,
@@ -49,6 +50,7 @@ impl Backups {
         let drilled = files::read(&dir.path().join(DRILLED)).unwrap_or_default();
         Self {
             drilled_at_ms: AtomicU64::new(drilled.trim().parse().unwrap_or(0)),
+            failed_tests: FailedTests::load(dir.path()),
             folder,
             dir,
             busy: tokio::sync::Mutex::new(()),
@@ -79,9 +81,18 @@ impl Backups {
         !is_fetched && !has_own_folder && !CopyCommands::exist_in(self.dir.path())
     }
 
-    /// Why the last scheduled backup failed, or empty.
+    /// Why the last scheduled backup failed, or else a test since the last successful test restore. Empty if none has.
     pub(crate) fn problem(&self) -> String {
-        self.problem.lock().clone()
+        let failed_test = self.failed_tests.newest_after(self.drilled_at_ms());
+        match (self.problem.lock().as_str(), failed_test) {
+            ("", Some(why)) => format!("a test restore failed: {why}"),
+            (problem, _) => problem.to_owned(),
+        }
+    }
+
+    /// Why the last test of a backup has failed.
+    pub(crate) fn failed_test(&self, path: &Path) -> Option<String> {
+        self.failed_tests.of(path)
     }
 
     pub(crate) fn set_problem(&self, problem: String) {
@@ -120,6 +131,7 @@ impl Backups {
     /// Updates the status and metrics from the folder. Blocks on the disk.
     pub(crate) fn refresh(&self, now_ms: u64) -> Result<(), BackupError> {
         let own = self.folder.own()?;
+        self.failed_tests.keep_those_in(&self.dir.backups());
         // One from before the clock was set back would hide that backups have stopped.
         let newest = own
             .iter()
@@ -176,8 +188,24 @@ impl Backups {
             .unwrap_or_else(|error| Err(BackupError::Thread(error.to_string())))
     }
 
-    /// Verifies a backup of this node. With `drilled_at_ms`, also by a test restore. Blocks.
+    /// Verifies a backup of this node, with `drills` also by a test restore. A failure is remembered. Blocks.
     pub(crate) fn test(
+        &self,
+        path: &Path,
+        context: &NodeContext,
+        drills: bool,
+    ) -> Result<Drilled, BackupError> {
+        let now_ms = context.replica.now_ms();
+        let tested = self.read_whole(path, &context.keys, drills.then_some(now_ms));
+        match &tested {
+            Ok(_) if drills => self.failed_tests.remove(path),
+            Ok(_) => {}
+            Err(error) => self.failed_tests.add(path, now_ms, error.public_message()),
+        }
+        tested
+    }
+
+    fn read_whole(
         &self,
         path: &Path,
         keys: &Keys,

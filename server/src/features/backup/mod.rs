@@ -16,6 +16,7 @@ pub(crate) mod backups;
 mod content;
 mod copy;
 pub(crate) mod drill;
+mod failed_tests;
 pub(crate) mod findings;
 pub(crate) mod folder;
 mod format;

@@ -43,7 +43,6 @@ pub(crate) async fn run(context: Arc<NodeContext>, backups: Arc<Backups>) {
         made_at_ms: 0,
         made_with: Vec::new(),
         summary: summary.ok().flatten().map(Arc::new),
-        failed_test: None,
     };
     let mut quorum = context.quorum.subscribe();
     loop {
@@ -125,8 +124,6 @@ struct Schedule {
     made_with: Vec<(Key, Arc<VersionMeta>)>,
     /// That of the last backup, which an earlier process may have made.
     summary: Option<Arc<BackupSummary>>,
-    /// The time of the backup whose test restore has failed, and why. It is not tested again.
-    failed_test: Option<(u64, String)>,
 }
 
 impl Schedule {
@@ -140,11 +137,10 @@ impl Schedule {
         let Some(copied) = copied.await else {
             return Ok(wait);
         };
-        let tested = match own.first() {
-            Some(newest) => self.test_if_due(newest).await,
-            None => Ok(()),
-        };
-        copied.and(tested).map(|()| wait)
+        if let Some(newest) = own.first() {
+            self.test_if_due(newest).await;
+        }
+        copied.map(|()| wait)
     }
 
     /// Returns the scheduled backups, newest first, and the time until the next one.
@@ -308,32 +304,27 @@ impl Schedule {
     }
 
     /// Only one member tests, a standby if there is one, because that needs the memory of the state a second time.
-    async fn test_if_due(&mut self, newest: &BackupReader) -> Result<(), String> {
+    async fn test_if_due(&self, newest: &BackupReader) {
         let tester = self.context.read(|state| {
             let members = state.members();
             let able = members.filter(|member| !member.removed && member.role.holds_keys());
             able.map(|member| (member.role == Role::Standby, member.id))
                 .max()
         });
-        let (now_ms, at_ms) = (self.context.replica.now_ms(), newest.header().at_ms);
+        let at_ms = newest.header().at_ms;
         // Only a new backup is sure to be signed under the present CA.
         let is_due = at_ms.abs_diff(self.backups.drilled_at_ms()) >= TEST_INTERVAL_MS
-            && self.made_at_ms == at_ms;
+            && self.made_at_ms == at_ms
+            && self.backups.failed_test(newest.path()).is_none();
         if !is_due || tester.map(|(_, id)| id) != Some(self.context.id) {
-            return Ok(());
-        }
-        if let Some((_, why)) = self.failed_test.as_ref().filter(|(of, _)| *of == at_ms) {
-            return Err(why.clone());
+            return;
         }
         let _exclusive = self.backups.exclusive().await;
         let (context, path) = (self.context.clone(), newest.path().to_owned());
-        let tested =
-            blocking(move || backup::of(&context).test(&path, &context.keys, Some(now_ms)));
-        tested.await.map(drop).map_err(|error| {
-            let why = format!("a test restore failed: {}", error.public_message());
-            self.failed_test = Some((at_ms, why.clone()));
-            why
-        })
+        let tested = blocking(move || backup::of(&context).test(&path, &context, true));
+        if let Err(error) = tested.await {
+            tracing::warn!("a test restore failed: {}", error.public_message());
+        }
     }
 }
 

@@ -197,6 +197,7 @@ fn list(
     now: Timestamp,
 ) -> v1::FleetListResponse {
     let refused = Refused::new(state, refused, now);
+    let mut undos = super::undo::Undos::new(state);
     let reports = state.fleet().reports(prefix).map(|(key, reported)| {
         let mut entry = reported.to_wire(&key.identity);
         let why = refused.since_report(&key.identity, reported);
@@ -205,6 +206,9 @@ fn list(
             report.set_state(v1::FleetState::Applied);
             report.detail = why;
         }
+        let report = entry.report.as_ref();
+        let rejection = report.filter(|it| it.state() == v1::FleetState::Rejected);
+        entry.rejected = rejection.map_or(0, |report| undos.note(report));
         entry
     });
     let mut entries: Vec<_> = reports.collect();

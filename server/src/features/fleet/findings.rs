@@ -44,9 +44,7 @@ pub(crate) fn findings(
                 .entry(&key.prefix)
                 .or_insert_with(|| due_revision(state, &key.prefix, now));
             let mut report = stored.report.to_wire();
-            if !is_searching(&report) {
-                report.offered = undos.note(&report);
-            }
+            report.offered = undos.note(&report);
             problems(&report, *due)
         } else if has_quorum && !is_escrow {
             let minutes = now.millis_since(stored.received_at) / MINUTE_MS;
@@ -158,7 +156,7 @@ fn due_revision(state: &State, prefix: &Bytes, now: Timestamp) -> u64 {
 }
 
 /// The stored files may turn out to be good, so nobody is advised to undo them.
-fn is_searching(report: &v1::FleetReport) -> bool {
+pub(super) fn is_searching(report: &v1::FleetReport) -> bool {
     report
         .items
         .iter()

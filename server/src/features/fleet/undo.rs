@@ -8,6 +8,8 @@ use holdfast_kernel::api::rollback::of_stored_key;
 use holdfast_model::report::ItemKind;
 use holdfast_proto::{KeyRange, Revision, ValueKind, v1};
 
+use super::findings::is_searching;
+
 /// Collects the rejections of one pass over the reports.
 pub(super) struct Undos<'a> {
     state: &'a State,
@@ -43,7 +45,8 @@ impl<'a> Undos<'a> {
 
     /// Returns the revision of the change that a report rejects. What it was offered also counts writes to other prefixes.
     pub(super) fn note(&mut self, report: &v1::FleetReport) -> u64 {
-        if report.state() != v1::FleetState::Rejected || report.offered == 0 {
+        let is_rejected = report.state() == v1::FleetState::Rejected && !is_searching(report);
+        if !is_rejected || report.offered == 0 {
             return report.offered;
         }
         let further = report
@@ -51,7 +54,8 @@ impl<'a> Undos<'a> {
             .iter()
             .filter(|item| ItemKind::Prefix.matches(*item));
         let further = further.map(|item| Bytes::from(item.result.clone()));
-        let rejections = further.chain([report.prefix.clone()]).filter_map(|prefix| {
+        let prefixes = further.chain([report.prefix.clone()]);
+        let rejections = prefixes.clone().filter_map(|prefix| {
             let changes = self
                 .changes
                 .entry((prefix.clone(), report.revision))
@@ -70,7 +74,9 @@ impl<'a> Undos<'a> {
         });
         // The client has refused everything since the first change, so the later ones may be harmless.
         let Some((_, latest, undo)) = rejections.min_by_key(|(first, ..)| *first) else {
-            return report.offered;
+            let changes = prefixes.map(|prefix| self.state.last_change(&KeyRange::prefix(prefix)));
+            let last_change = changes.max().filter(|it| (1..report.offered).contains(it));
+            return last_change.unwrap_or(report.offered);
         };
         let known = self.undos.get(&report.prefix);
         if known.is_none_or(|known| known.revision < undo.revision) {

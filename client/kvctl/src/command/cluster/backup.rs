@@ -72,6 +72,7 @@ struct BackupView<'a> {
     #[serde(flatten)]
     content: Option<ContentView<'a>>,
     problem: &'a str,
+    failed_test: Option<&'a str>,
 }
 
 impl<'a> BackupView<'a> {
@@ -81,6 +82,7 @@ impl<'a> BackupView<'a> {
             node: &backup.member_name,
             content: backup.problem.is_empty().then(|| ContentView::new(backup)),
             problem: &backup.problem,
+            failed_test: backup.failed_test.as_deref(),
         }
     }
 }

@@ -50,7 +50,7 @@ impl History {
                 entry.version.to_string(),
                 time::short(entry.at),
                 entry.author.clone(),
-                kind(version).to_owned(),
+                shown_kind(version).to_owned(),
                 entry.note.clone(),
             ]
         });
@@ -66,8 +66,17 @@ impl History {
     }
 }
 
+/// The kind, which also tells whether a secret was destroyed.
+pub(crate) fn shown_kind(version: &Version) -> &'static str {
+    if version.destroyed {
+        "destroyed"
+    } else {
+        kind(version)
+    }
+}
+
 /// Whether a version is a secret, a plaintext value or a deletion.
-pub(crate) fn kind(version: &Version) -> &'static str {
+fn kind(version: &Version) -> &'static str {
     match version.deleted {
         true => "deleted",
         false if version.entry.is_secret() => "secret",
@@ -77,7 +86,10 @@ pub(crate) fn kind(version: &Version) -> &'static str {
 
 fn version_json(version: &Version) -> Json {
     let metadata = MetadataView::new(&version.entry);
-    join(metadata, json!({ "what": kind(version) }))
+    join(
+        metadata,
+        json!({ "what": kind(version), "destroyed": version.destroyed }),
+    )
 }
 
 #[cfg(test)]
@@ -92,12 +104,13 @@ mod tests {
         let version = |value, deleted| Version {
             entry: entry::sample("a/b", value),
             deleted,
+            destroyed: false,
             digest: vec![1],
         };
         let secret = version(Value::Sealed(Default::default()), false);
         assert_eq!(
             version_json(&secret).to_string(),
-            r#"{"revision":7,"created":3,"version":2,"lease":"00000000000000ff","author":"client/admin","at":"2023-11-14T22:13:20.000Z","note":"why","what":"secret"}"#
+            r#"{"revision":7,"created":3,"version":2,"lease":"00000000000000ff","author":"client/admin","at":"2023-11-14T22:13:20.000Z","note":"why","what":"secret","destroyed":false}"#
         );
         let plain = version_json(&version(Value::from("hunter2"), false));
         assert_eq!(plain["what"], "plain");

@@ -55,6 +55,14 @@ impl List {
             let (member, problem) = (&backup.member_name, &backup.problem);
             session.output.warn(format_args!("{member}: {problem}"));
         }
+        for backup in &all.backups {
+            if let Some(why) = &backup.failed_test {
+                let member = &backup.member_name;
+                session
+                    .output
+                    .warn(format_args!("{member}: a test has failed: {why}"));
+            }
+        }
         for problem in &all.problems {
             session.output.warn(problem);
         }

@@ -69,7 +69,7 @@ pub(crate) fn revision(entry: &FleetEntry) -> String {
         0 => "none".to_owned(),
         revision => revision.to_string(),
     };
-    let expected = report.offered.max(entry.newest);
+    let expected = offered(entry).max(entry.newest);
     if report.revision < expected {
         format!("{used}, not {expected}")
     } else {
@@ -77,10 +77,18 @@ pub(crate) fn revision(entry: &FleetEntry) -> String {
     }
 }
 
+/// Nodes of 0.2.4 do not tell which change was rejected.
+fn offered(entry: &FleetEntry) -> u64 {
+    match entry.rejected {
+        0 => entry.report.offered,
+        rejected => rejected,
+    }
+}
+
 /// Descriptions of everything that needs attention.
 pub(crate) fn problems(entry: &FleetEntry) -> Vec<String> {
     let report = &entry.report;
-    let offered = match report.offered {
+    let offered = match offered(entry) {
         0 => "the new values".to_owned(),
         offered => format!("revision {offered}"),
     };
@@ -171,6 +179,7 @@ fn entry_json(entry: &FleetEntry) -> Json {
         "state": report.state.as_str(),
         "revision": non_zero(report.revision),
         "offered": non_zero(report.offered),
+        "rejected": non_zero(entry.rejected),
         "newest": non_zero(entry.newest),
         "detail": report.detail,
         "age_ms": report.age.map(|age| age.as_millis() as u64),
@@ -215,6 +224,7 @@ mod tests {
             heard: Duration::from_secs(2),
             since: Timestamp::from_millis(1_699_999_000_000),
             newest,
+            rejected: 0,
             is_shared: false,
         }
     }
