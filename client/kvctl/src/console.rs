@@ -23,6 +23,7 @@ mod operator;
 mod pages;
 mod pending;
 mod request;
+mod rights;
 mod scan;
 mod serve;
 mod server;

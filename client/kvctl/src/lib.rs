@@ -40,6 +40,7 @@ mod progress;
 mod prompt;
 mod renewal;
 mod report;
+mod reverts;
 mod schemas;
 mod selection;
 mod session;

@@ -169,6 +169,12 @@ pub(crate) async fn warn_about_proposal(output: &Output, client: &Client, change
     let keys: Vec<_> = keys
         .filter_map(|proposed| Some((Key::new(&proposed.key).ok()?, &proposed.value)))
         .collect();
+    crate::reverts::warn(
+        output,
+        client,
+        Vec::from_iter(keys.iter().map(|(key, _)| key)),
+    )
+    .await;
     warn_about_refused(
         output,
         client,

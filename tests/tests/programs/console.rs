@@ -4,8 +4,11 @@ mod administration;
 mod apps;
 pub(crate) mod browser;
 mod changes;
+mod evidence;
+mod forms;
 mod help_desk;
 mod http;
+mod imports;
 mod overview;
 mod parameters;
 mod safe_defaults;
@@ -81,7 +84,7 @@ impl Subject {
         let client = cluster.client_waiting(TIMEOUT).await.unwrap();
         let console = Console::start(&cluster.context_file());
         browser.open(&format!("file://{}", console.sign_in_file().display()));
-        browser.expect("h1", "Apps");
+        browser.expect("h1", "Overview");
         Self {
             browser,
             console,

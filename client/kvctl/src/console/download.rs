@@ -6,15 +6,14 @@ use axum::{
 };
 use maud::{Markup, html};
 
-use super::request::{Link, Request};
+use super::request::Request;
 use crate::{error::CommandError, report::ReportFormat};
 
-pub(super) fn links(link: Link) -> Markup {
+/// They belong in the form of the filter, so that a download has what was typed.
+pub(super) fn buttons(page: &str) -> Markup {
     html! {
-        p.actions {
-            a.button href=(link.clone().with("format", "csv")) { "Download CSV" }
-            a.button href=(link.with("format", "json")) { "Download JSON" }
-        }
+        button formaction=(page) name="format" value="csv" { "Download CSV" }
+        button formaction=(page) name="format" value="json" { "Download JSON" }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use holdfast_app::AppName;
 use holdfast_client::{
-    Capability::{self, AdminAudit, AdminBackup, AdminPolicy, List, Read, Write},
+    Capability::{self, AdminAudit, AdminBackup, AdminPolicy, Create, List, Read, Reveal, Write},
     KeyRange,
     certificates::CertificateName,
 };
@@ -33,8 +33,8 @@ enum Needs {
     Reading(&'static [&'static str]),
     /// In a part of this folder.
     Listing(&'static str),
-    /// Listing, at a place where users can have keys of their own.
-    OwnKeys,
+    /// One of these, at a place where users can have keys of their own.
+    OwnKeys(&'static [Capability]),
 }
 
 impl Operator {
@@ -54,7 +54,13 @@ impl Operator {
                 }
                 Needs::Reading(folders) => folders.iter().any(|folder| readable.overlap(folder)),
                 Needs::Listing(folder) => listable.overlap(folder),
-                Needs::OwnKeys => !listable.0.iter().all(has_only_records),
+                Needs::OwnKeys(capabilities) => {
+                    let mut ranges = Vec::new();
+                    for capability in capabilities {
+                        ranges.extend(console.allowed(*capability, b"").await?);
+                    }
+                    !ranges.iter().all(has_only_records)
+                }
             };
             sections.extend(is_offered.then_some((page, name)));
         }
@@ -68,14 +74,6 @@ impl Operator {
             listable,
             readable,
         })
-    }
-
-    /// The first page after the sign-in. In a console that has started without a quorum, it is one that needs none.
-    pub(super) fn home(&self) -> &'static str {
-        match self.sections.first() {
-            Some((page, _)) if !self.identity.is_empty() => page,
-            _ => "overview",
-        }
     }
 
     /// Whether the navigation has the section of a page.
@@ -139,12 +137,12 @@ async fn is_help_desk(console: &Console, listable: &Ranges) -> Result<bool, Comm
 const SECTIONS: [(&str, &str, Needs); 11] = [
     ("apps", "Apps", Needs::Reading(&[AppName::FOLDER, service::FOLDER])),
     ("overview", "Overview", Needs::Nothing),
-    ("parameters", "Settings", Needs::OwnKeys),
+    ("parameters", "Settings", Needs::OwnKeys(&[List, Create])),
     ("changes", "Changes", Needs::Reading(&[ProposedChange::PREFIX, Rollout::PREFIX])),
-    ("secrets", "Secrets", Needs::OwnKeys),
+    ("secrets", "Secrets", Needs::OwnKeys(&[List, Create, Reveal])),
     ("escrow", "Escrow", Needs::Listing(escrow::FOLDER)),
     ("certificates", "Certificates", Needs::Reading(&[CertificateName::PREFIX])),
-    ("fleet", "Fleet", Needs::OwnKeys),
+    ("fleet", "Fleet", Needs::OwnKeys(&[List])),
     ("access", "Access", Needs::Nothing),
     ("audit", "Audit", Needs::Administration(AdminAudit)),
     ("backups", "Backups", Needs::Administration(AdminBackup)),

@@ -15,7 +15,7 @@ mod secrets;
 
 use axum::{
     extract,
-    http::StatusCode,
+    http::{Method, StatusCode},
     response::{IntoResponse as _, Redirect, Response},
 };
 use futures::FutureExt as _;
@@ -25,7 +25,7 @@ use self::parameters::{detail, edit, history, import, tree};
 use super::{
     request::{Link, Request},
     state::Console,
-    view::{Tone, layout},
+    view::{Tone, layout, outage_mark},
 };
 use crate::error::{CommandError, Exit};
 
@@ -51,6 +51,17 @@ impl Reply {
         Self::Other(Redirect::to(&link.to_string()).into_response())
     }
 
+    /// A form above what it has asked for. After a mistake, the form stays above the error.
+    fn below_form(title: &str, form: Markup, answer: Result<Markup, CommandError>) -> Self {
+        match answer {
+            Ok(answer) => Self::page(title, html! { (form) (answer) }),
+            Err(error) => {
+                let (status, _) = status_and_title(&error);
+                Self::with_status(status, title, html! { (form) (Tone::Bad.message(error)) })
+            }
+        }
+    }
+
     fn with_status(status: StatusCode, title: impl Into<String>, content: Markup) -> Self {
         Self::Page {
             status,
@@ -62,30 +73,34 @@ impl Reply {
 
 impl From<CommandError> for Reply {
     fn from(error: CommandError) -> Self {
-        let (status, title) = match error.exit() {
-            Exit::Usage => (StatusCode::BAD_REQUEST, "Invalid input"),
-            Exit::Unreachable => (
-                StatusCode::SERVICE_UNAVAILABLE,
-                "The cluster does not respond",
-            ),
-            Exit::Unknown => (StatusCode::GATEWAY_TIMEOUT, "The outcome is unknown"),
-            Exit::Failed | Exit::OutputClosed => {
-                (StatusCode::UNPROCESSABLE_ENTITY, "The request failed")
-            }
-        };
+        let (status, title) = status_and_title(&error);
         Self::with_status(status, title, Tone::Bad.message(error))
+    }
+}
+
+fn status_and_title(error: &CommandError) -> (StatusCode, &'static str) {
+    match error.exit() {
+        Exit::Usage => (StatusCode::BAD_REQUEST, "Invalid input"),
+        Exit::Unreachable => (
+            StatusCode::SERVICE_UNAVAILABLE,
+            "The cluster does not respond",
+        ),
+        Exit::Unknown => (StatusCode::GATEWAY_TIMEOUT, "The outcome is unknown"),
+        Exit::Failed | Exit::OutputClosed => {
+            (StatusCode::UNPROCESSABLE_ENTITY, "The request failed")
+        }
     }
 }
 
 /// Answers a request of the operator.
 pub(super) async fn respond(console: &Console, page: &str, request: extract::Request) -> Response {
     let method = request.method().clone();
-    let (outcome, result) = match Request::read(request, MAX_REQUEST_BYTES).await {
+    let (outcome, request) = match Request::read(request, MAX_REQUEST_BYTES).await {
         Ok(request) => (
             route(console, method.as_str(), page, &request).await,
-            request.required("done").ok(),
+            request,
         ),
-        Err(error) => (Err(error), None),
+        Err(error) => (Err(error), Request::default()),
     };
     match outcome.unwrap_or_else(Reply::from) {
         Reply::Page {
@@ -93,13 +108,19 @@ pub(super) async fn respond(console: &Console, page: &str, request: extract::Req
             title,
             content,
         } => {
-            let result = result.and_then(|id| console.results.take(id));
-            let content = html! { (result.unwrap_or_default()) (content) };
+            let done = request.required("done").ok();
+            let result = done.and_then(|id| console.results.take(id));
+            let may_recover = method == Method::GET && status.is_server_error();
+            let content = html! { (result.unwrap_or_default()) (content) @if may_recover { (outage_mark()) } };
             (status, layout::page(console, page, &title, content)).into_response()
         }
         Reply::Done(link, result) => {
             let link = link.with("done", console.results.insert(result).to_string());
-            Redirect::to(&link.to_string()).into_response()
+            if request.is_from_script() {
+                link.to_string().into_response()
+            } else {
+                Redirect::to(&link.to_string()).into_response()
+            }
         }
         Reply::Other(response) => response,
     }
@@ -109,7 +130,7 @@ pub(super) async fn respond(console: &Console, page: &str, request: extract::Req
 async fn route(console: &Console, method: &str, page: &str, request: &Request) -> Outcome {
     // Boxing keeps the compiler from merging all pages into one state machine.
     let reply = match (method, page) {
-        ("GET", "") => return Ok(Reply::redirect(&Link::to(console.operator.lock().home()))),
+        ("GET", "") => return Ok(Reply::redirect(&Link::to(console.home()))),
         ("GET", "overview") => return Ok(overview::show(console)),
         ("GET", "apps" | "services") => apps::list(console).boxed(),
         ("GET", "apps-show" | "services-show") => apps::detail::show(console, request).boxed(),
@@ -138,6 +159,8 @@ async fn route(console: &Console, method: &str, page: &str, request: &Request) -
         ("POST", "changes-rollout") => changes::rollout::control(console, request).boxed(),
         ("GET", "secrets") => secrets::list(console, request).boxed(),
         ("GET", "secrets-key") => secrets::show(console, request).boxed(),
+        ("GET", "secrets-new") => return Ok(secrets::write::create(request)),
+        ("POST", "secrets-save") => secrets::write::save(console, request).boxed(),
         ("POST", "secrets-reveal") => secrets::reveal(console, request).boxed(),
         ("GET", "escrow") => escrow::find(console, request).boxed(),
         ("GET", "escrow-key") => escrow::show(console, request).boxed(),

@@ -13,6 +13,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode, percent_encod
 use crate::error::CommandError;
 
 /// The fields of the query and of a posted form. A missing field is empty.
+#[derive(Default)]
 pub(super) struct Request {
     fields: BTreeMap<Vec<u8>, Vec<u8>>,
     /// The body, if it is not a form.
@@ -78,6 +79,16 @@ impl Request {
                 "the field \"{name}\" is empty; fill it in and try again"
             ))
         })
+    }
+
+    /// Whether the script has sent it, and not the browser, which would show the response as a page.
+    pub(super) fn is_from_script(&self) -> bool {
+        !self.bytes("script").is_empty()
+    }
+
+    /// The text of a text area. Browsers send every line break of a form as CRLF.
+    pub(super) fn lines(&self, name: &str) -> String {
+        self.text(name).replace("\r\n", "\n")
     }
 
     pub(super) fn revision(&self, name: &str) -> Result<Option<Revision>, CommandError> {

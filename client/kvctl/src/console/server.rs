@@ -70,7 +70,7 @@ pub(super) async fn serve(
 }
 
 async fn sign_in(auth: &Auth, console: &Console, request: extract::Request) -> Response {
-    let home = console.operator.lock().home();
+    let home = console.home();
     let request = Request::read(request, MAX_SIGN_IN_BYTES).await.ok();
     match request.and_then(|request| auth.sign_in(request.text("token").trim())) {
         // An HTTP redirect would still count as a request of the sign-in file, and carry no cookie.

@@ -5,10 +5,7 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-use holdfast_client::{
-    Capability, Client, Key, KeyRange,
-    formats::{ImportPlan, Parameter},
-};
+use holdfast_client::{Capability, Client, Key, KeyRange};
 use maud::Markup;
 use parking_lot::Mutex;
 
@@ -17,7 +14,7 @@ use super::{
     operator::{Operator, section_of},
     pending::Pending,
 };
-use crate::{command::kv::import::secrets::Secrets, error::CommandError};
+use crate::{command::kv::import::draft::Draft, error::CommandError};
 
 pub(super) struct Console {
     pub(super) client: Client,
@@ -25,19 +22,11 @@ pub(super) struct Console {
     pub(super) operator: Mutex<Operator>,
     /// Results of actions, for the page that follows the redirect.
     pub(super) results: Pending<Markup>,
-    pub(super) dry_runs: Pending<DryRun>,
+    /// Imports that the operator has seen and may confirm.
+    pub(super) dry_runs: Pending<Draft>,
     /// `None` in a console on loopback.
     pub(super) session_end: Option<SystemTime>,
     operator_asked: Mutex<Instant>,
-}
-
-/// An import that the operator has seen and may confirm.
-pub(super) struct DryRun {
-    pub(super) prefix: String,
-    pub(super) plan: ImportPlan,
-    pub(super) secrets: Secrets,
-    /// Settings that look like secrets. The plan has their plaintext, which a secret replaces unless the operator objects.
-    pub(super) offered: Vec<Parameter>,
 }
 
 impl Console {
@@ -63,6 +52,17 @@ impl Console {
         Ok(console)
     }
 
+    /// The first page after the sign-in. In a console that has started without a quorum, it is one that needs none.
+    pub(super) fn home(&self) -> &'static str {
+        let has_apps = !self.monitor.lock().health.assessments.is_empty();
+        let operator = self.operator.lock();
+        let mut pages = operator.sections.iter().map(|(page, _)| *page);
+        let first = pages.find(|page| has_apps || *page != "apps");
+        first
+            .filter(|_| !operator.identity.is_empty())
+            .unwrap_or("overview")
+    }
+
     /// Polls the cluster's health and the operator's capabilities. Never returns.
     pub(super) async fn keep_current(&self) {
         let health = async {
@@ -82,7 +82,7 @@ impl Console {
 
     /// Instead of [`Self::keep_current`], so that idle sessions cause no requests.
     pub(super) async fn refresh_for(self: &Arc<Self>, page: &str) {
-        let shows_health = matches!(section_of(page), "overview" | "apps");
+        let shows_health = matches!(section_of(page), "" | "overview" | "apps" | "audit");
         if shows_health && self.monitor.lock().received.elapsed() > HEALTH_INTERVAL / 2 {
             self.refresh_health().await;
         }
@@ -122,6 +122,15 @@ impl Console {
         prefix: &[u8],
     ) -> Result<bool, CommandError> {
         self.may_in(capability, KeyRange::prefix(prefix)).await
+    }
+
+    /// Whether the operator has a capability for any key with a prefix.
+    pub(super) async fn may_somewhere(
+        &self,
+        capability: Capability,
+        prefix: &[u8],
+    ) -> Result<bool, CommandError> {
+        Ok(!self.allowed(capability, prefix).await?.is_empty())
     }
 
     /// The parts of a prefix in which the operator has a capability.

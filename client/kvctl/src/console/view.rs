@@ -11,7 +11,7 @@ use maud::{Markup, html};
 
 pub(super) use self::prose::prose;
 use super::request::{Link, Request};
-use crate::{convert::text::escape_lines, error::CommandError};
+use crate::{convert::text::escape_lines, error::CommandError, output::Output};
 
 /// The colour of a badge or message. Its text always says the same.
 #[derive(Clone, Copy)]
@@ -67,6 +67,20 @@ pub(super) fn table(headings: &[&str], empty: &str, rows: Markup) -> Markup {
             p.empty { (prose(empty)) }
         }
     }
+}
+
+/// The warnings that a command would print.
+pub(super) fn warnings(output: Output) -> Markup {
+    let warnings = output.into_warnings();
+    html! {
+        @for warning in warnings.iter().take(PAGE_ROWS) { (Tone::Warning.message(warning)) }
+        @if warnings.len() > PAGE_ROWS { (Tone::Warning.message(format!("There are {} warnings in all.", warnings.len()))) }
+    }
+}
+
+/// Makes the script load a page again when the cluster can give all of it.
+pub(super) fn outage_mark() -> Markup {
+    html! { span id="outage" hidden {} }
 }
 
 /// A labelled text field.

@@ -26,7 +26,8 @@ async fn open_page_shows_traffic_and_failures() {
     subject.cluster.kill((leader + 1) % 3);
     browser.expect("#summary", "No quorum");
     subject.cluster.kill_all();
-    browser.expect("#summary", "This page shows the state of");
+    browser.expect("#summary", "Unknown");
+    assert!(!browser.contains(" of 3") && !browser.contains("Nothing needs attention"));
     subject.cluster.repair().unwrap();
     browser.expect("#summary", "3 of 3");
     until("audit records of all nodes", || {

@@ -152,7 +152,7 @@ async fn dropped_file_is_imported_as_its_dry_run_has_shown() {
     browser.expect("#dry-run", "These look like secrets");
     browser.check_layout("import-offer");
     subject.kvctl("put shop/mode paused").await;
-    browser.follow("Import");
+    browser.click("Import");
     browser.expect("[role=alert]", "changed in the meantime");
     assert!(subject.client.get("shop/db/port").await.unwrap().is_none());
 

@@ -6,16 +6,16 @@ use holdfast_tests::{harness::Cluster, recovery};
 use super::{Console, http};
 
 /// A console that someone has signed in to, without a browser.
-struct Forms {
+pub(super) struct Forms {
     console: Console,
     cookie: String,
     base: String,
-    client: Client,
-    _cluster: Cluster,
+    pub(super) client: Client,
+    pub(super) cluster: Cluster,
 }
 
 impl Forms {
-    async fn start() -> Self {
+    pub(super) async fn start() -> Self {
         let cluster = Cluster::of(1).await.unwrap();
         let shares = cluster.folder().join("shares");
         recovery::set_up(&cluster.context_file(), &shares)
@@ -33,11 +33,11 @@ impl Forms {
             base: attributes[1].replace("Path=", ""),
             client: cluster.client().await.unwrap(),
             console,
-            _cluster: cluster,
+            cluster,
         }
     }
 
-    fn send(&self, page: &str, content_type: &str, body: &str) -> String {
+    pub(super) fn send(&self, page: &str, content_type: &str, body: &str) -> String {
         let address = &self.console.address;
         let (host, origin) = (
             format!("Host: {address}"),

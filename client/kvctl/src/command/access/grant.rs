@@ -1,12 +1,15 @@
 //! `grant`: the roles of identities.
 
+use std::collections::BTreeSet;
+
 use clap::Subcommand;
-use holdfast_client::{Client, Rule};
+use holdfast_client::{Client, ReadError, Rule};
 use serde_json::json;
 
 use crate::{
     convert::arguments::{only_named, parse_identity},
     error::CommandError,
+    output::Output,
     session::Session,
 };
 
@@ -115,6 +118,24 @@ async fn list(session: &Session, client: &Client, name: Option<&str>) -> Result<
     Ok(())
 }
 
+/// A grant may come before its identity, so a mistyped name is no error.
+pub(crate) async fn warn_unless_known(output: &Output, client: &Client, identity: &str) {
+    if known_identities(client)
+        .await
+        .is_ok_and(|all| !all.contains(identity))
+    {
+        output.warn(format_args!(
+            "there is no identity {identity} yet; check the name, because whoever gets it later has these roles"
+        ));
+    }
+}
+
+pub(crate) async fn known_identities(client: &Client) -> Result<BTreeSet<String>, ReadError> {
+    let issued = client.access().identities().await?.into_iter();
+    let built_in = BUILT_IN.iter().map(|(identity, _)| (*identity).to_owned());
+    Ok(issued.map(|it| it.identity).chain(built_in).collect())
+}
+
 /// Identities that exist in each new cluster and have no certificate.
 const BUILT_IN: &[(&str, &str)] = &[
     (
@@ -142,6 +163,9 @@ async fn apply(
     let access = client.access();
     let identity = change.identity.as_str();
     access.change_grant(identity, add, remove).await?;
+    if !add.is_empty() {
+        warn_unless_known(&session.output, client, identity).await;
+    }
     let grants = access.grants().await?;
     let now = grants.into_iter().find(|grant| grant.identity == identity);
     let roles = now.map(|grant| grant.roles).unwrap_or_default();

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use holdfast_client::certificates::StoredCertificate;
+use holdfast_client::certificates::{CertificateChain, CertificateInfo, StoredCertificate};
 use serde_json::{Value as Json, json};
 
 use super::show::certificate_json;
@@ -56,9 +56,15 @@ pub(crate) fn names(one: &StoredCertificate) -> String {
     }
 }
 
+/// Clients refuse a certificate when any of its chain has expired.
+pub(crate) fn first_to_expire(chain: &CertificateChain) -> CertificateInfo {
+    let first = chain.infos().min_by_key(|info| info.not_after);
+    first.unwrap_or_else(|| chain.info().clone())
+}
+
 fn expiry(output: &Output, one: &StoredCertificate, now: SystemTime) -> String {
     let end = match &one.chain {
-        Some(Ok(chain)) => chain.info().not_after,
+        Some(Ok(chain)) => first_to_expire(chain).not_after,
         Some(Err(_)) => return "damaged".to_owned(),
         None => return "requested".to_owned(),
     };

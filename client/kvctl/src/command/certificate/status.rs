@@ -1,7 +1,7 @@
 //! `certificate status`: which nodes have installed a certificate, as their agents report.
 
 use holdfast_client::{
-    Client, FleetEntry,
+    Client, FleetEntry, Standing,
     certificates::{CertificateName, CertificatePurpose, StoredCertificate},
 };
 use holdfast_model::{
@@ -96,8 +96,10 @@ impl Status {
 /// What an agent reports about the certificate.
 pub(crate) struct Installed {
     pub(crate) node: String,
-    /// `newest`, `older` or `none`.
+    /// `newest`, `older` or `none`, or `unknown` if the agent is silent.
     pub(crate) state: &'static str,
+    /// It has the newest, and neither its hook nor its probe has failed.
+    pub(crate) is_current: bool,
     identity: String,
     sha256: Option<String>,
     pub(crate) certificate: String,
@@ -116,28 +118,41 @@ impl Installed {
         let sha256 = item(ItemKind::Certificate).map(|item| hex::encode(&item.digest));
         let node = entry.report.node.clone();
         let lacks_next = lacks_next(entry, stored);
-        let mut problem = entry.report.detail.clone();
-        if lacks_next {
-            let separator = if problem.is_empty() { "" } else { "; " };
-            problem = format!("it lacks the next version{separator}{problem}");
-        }
+        let is_silent = entry.standing() == Standing::Stale;
+        let problems = [
+            is_silent.then(|| format!("no report for {}", duration::show(entry.heard))),
+            lacks_next.then(|| "it lacks the next version".to_owned()),
+            Some(entry.report.detail.clone()).filter(|detail| !detail.is_empty()),
+        ];
+        let problem = Vec::from_iter(problems.into_iter().flatten()).join("; ");
+        let state = match &sha256 {
+            _ if is_silent => "unknown",
+            None => "none",
+            Some(installed) if Some(installed.as_str()) == in_use(stored) && !lacks_next => {
+                "newest"
+            }
+            Some(_) => "older",
+        };
+        let is_rejected = entry.standing() == Standing::Rejected;
+        let has_hook_failed = item(ItemKind::Hook).is_some_and(|hook| hook.failed);
+        // The agent reports the result for the version that it has gone back to.
+        let hook = if is_rejected && ItemKind::HookSucceeded.is_in(&entry.report.items) {
+            "the newest version has failed".to_owned()
+        } else {
+            result(ItemKind::Hook)
+        };
         let mut certificate = result(ItemKind::Certificate);
         if item(ItemKind::Encrypts).is_some() {
             certificate.push_str(" (encrypts)");
         }
         Self {
             node: node.unwrap_or_else(|| entry.instance.clone()),
-            state: match &sha256 {
-                None => "none",
-                Some(installed) if Some(installed.as_str()) == in_use(stored) && !lacks_next => {
-                    "newest"
-                }
-                Some(_) => "older",
-            },
+            state,
+            is_current: state == "newest" && !is_rejected && !has_hook_failed,
             identity: entry.identity.clone(),
             sha256,
             certificate,
-            hook: result(ItemKind::Hook),
+            hook,
             served: result(ItemKind::Served),
             heard: format!("{} ago", duration::show(entry.heard)),
             problem,

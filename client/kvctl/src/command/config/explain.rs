@@ -1,9 +1,12 @@
 //! `explain`: the layers of a setting and the one in effect.
 
-use holdfast_client::{Client, ConfigLayers, FleetEntry, Key, Layer, LayerEntry, Place};
+pub(crate) mod reader;
+
+use holdfast_client::{Client, ConfigLayers, Key, Layer, LayerEntry};
 use holdfast_model::layer::null_mark;
 use serde_json::{Value as Json, json};
 
+use self::reader::{Reader, overridden, reports};
 use crate::{
     convert::{
         arguments::parse_key,
@@ -41,39 +44,17 @@ pub(crate) struct Explain {
 }
 
 impl Explain {
-    pub(crate) async fn run(mut self, session: &Session) -> Result<(), CommandError> {
+    pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
         let client = session.connect().await?;
-        if let Some(instance) = &self.instance {
-            let mut reports = reports(&client, &self.key).await.into_iter();
-            if let Some(entry) = reports.find(|entry| entry.instance == *instance) {
-                self.node = self.node.or(entry.report.node);
-                if self.role.is_empty() {
-                    self.role = entry.report.roles;
-                }
-            }
-        }
-        let mut place = Place::default();
-        for role in &self.role {
-            place = place.role(role);
-        }
-        if let Some(node) = &self.node {
-            place = place.node(node);
-        }
-        let mut layers = client.config_layers(&self.key, &place).await?;
-        let mut canaries = Vec::new();
-        if layers
-            .entries
-            .iter()
-            .any(|entry| layer(&entry.layer) == "rollout")
-        {
-            canaries = client.rollouts().canaries(&self.key).await?;
-        }
-        if let Some(instance) = self.canary(&client, &canaries).await {
-            layers = client
-                .config_layers(&self.key, &place.instance(instance))
-                .await?;
-        }
-        let overridden = overridden(&client, &self.key, self.node.as_deref()).await;
+        let reports = reports(&client, &self.key).await;
+        let reader = Reader {
+            node: self.node.clone(),
+            roles: self.role.clone(),
+            instance: self.instance.clone(),
+        };
+        let reader = reader.completed(&reports);
+        let (layers, canaries) = reader.layers(&client, &self.key, &reports).await?;
+        let overridden = overridden(&reports, reader.node.as_deref());
         let schemas = Schemas::read_if_allowed(&client, &self.key.to_string()).await;
         let expectations = schemas.expectations(&self.key);
         if session.is_json() {
@@ -116,21 +97,6 @@ impl Explain {
             }
         }
         false
-    }
-
-    /// The instance that the options select among those of a rollout.
-    async fn canary<'a>(&self, client: &Client, canaries: &'a [String]) -> Option<&'a String> {
-        if let Some(instance) = &self.instance {
-            return canaries.iter().find(|canary| *canary == instance);
-        }
-        let node = self.node.as_ref().filter(|_| !canaries.is_empty())?;
-        let reports = reports(client, &self.key).await;
-        canaries.iter().find(|canary| {
-            match reports.iter().find(|entry| entry.instance == **canary) {
-                Some(entry) => entry.report.node.as_ref() == Some(node),
-                None => canary.starts_with(&format!("{node}/")),
-            }
-        })
     }
 
     fn show(
@@ -210,32 +176,6 @@ pub(crate) fn layer(layer: &Layer) -> String {
         Layer::Node(name) => format!("node {name}"),
         Layer::Override => "override".to_owned(),
     }
-}
-
-/// Instances with an active emergency override for a prefix of the key, only those on `node` if given.
-/// Empty if the caller may not list the fleet.
-pub(crate) async fn overridden(client: &Client, key: &Key, node: Option<&str>) -> Vec<String> {
-    let reports = reports(client, key).await;
-    let affected = reports.iter().filter(|entry| {
-        let report = &entry.report;
-        report.override_in_use.is_some()
-            && key.as_bytes().starts_with(report.subject.prefix())
-            && (node.is_none() || report.node.as_deref() == node)
-    });
-    affected.map(|entry| entry.instance.clone()).collect()
-}
-
-/// The reports of services that may read a key. Empty if the caller may not list them.
-async fn reports(client: &Client, key: &Key) -> Vec<FleetEntry> {
-    // The shortest prefix under which a service can have this key.
-    let first = key.as_str().and_then(|key| key.split_once('/'));
-    let prefix = first.map_or_else(String::new, |(first, _)| format!("{first}/"));
-    client
-        .fleet()
-        .list(prefix)
-        .await
-        .map(|fleet| fleet.entries)
-        .unwrap_or_default()
 }
 
 fn layer_json(entry: &LayerEntry) -> Json {

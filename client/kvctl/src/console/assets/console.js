@@ -1,5 +1,5 @@
 // @ts-check
-// What HTML alone cannot do: live updates, long searches, revealing a secret and dropping a file.
+// What HTML alone cannot do: live updates, long searches, forms that outlast a mistake, revealing a secret and dropping a file.
 
 const REFRESH_MS = 2_000;
 // What a page shows is outdated if its refresh takes longer.
@@ -47,17 +47,44 @@ async function attempt(action) {
 }
 
 /**
+ * Runs an action with the fields of a form, which is busy meanwhile.
+ * @param {HTMLFormElement} form
+ * @param {(fields: URLSearchParams) => Promise<void>} action
+ */
+async function submit(form, action) {
+  const fields = new URLSearchParams([...new FormData(form)].map(([name, value]) => [name, String(value)]));
+  form.ariaBusy = "true";
+  await attempt(() => action(fields));
+  form.ariaBusy = null;
+}
+
+/**
  * Replaces the submission of a form with an action.
  * @param {HTMLFormElement} form
  * @param {(fields: URLSearchParams) => Promise<void>} action
  */
 function onSubmit(form, action) {
-  form.addEventListener("submit", async (event) => {
+  form.addEventListener("submit", (event) => {
     event.preventDefault();
-    const fields = new URLSearchParams([...new FormData(form)].map(([name, value]) => [name, String(value)]));
-    form.ariaBusy = "true";
-    await attempt(() => action(fields));
-    form.ariaBusy = null;
+    submit(form, action);
+  });
+}
+
+/**
+ * Posts a form, and leaves the page only after a success. An error appears in the form, where no refresh removes it.
+ * @param {HTMLFormElement} form
+ * @param {string} url
+ */
+function post(form, url) {
+  return submit(form, async (fields) => {
+    form.querySelector("[role=alert]")?.remove();
+    fields.set("script", "yes");
+    try {
+      location.assign(await (await request(url, { method: "POST", body: fields })).text());
+    } catch (error) {
+      const textContent = /** @type {Error} */ (error).message;
+      form.prepend(Object.assign(document.createElement("p"), { className: "message bad", role: "alert", textContent }));
+    }
   });
 }
 
@@ -73,18 +100,28 @@ function update(old, fresh) {
   [...fresh.children].forEach((child, index) => update(old.children[index], child));
 }
 
+/** The present version of this page. */
+async function fetchAgain() {
+  const url = new URL(location.href);
+  url.searchParams.set("refresh", "yes");
+  return parse(await request(url.href, { signal: AbortSignal.timeout(MAX_REFRESH_MS) }));
+}
+
 async function refresh() {
   if (!document.hidden) {
     await attempt(async () => {
-      const url = new URL(location.href);
-      url.searchParams.set("refresh", "yes");
-      const deadline = new AbortController();
-      setTimeout(() => deadline.abort(), MAX_REFRESH_MS);
-      const page = await parse(await request(url.href, { signal: deadline.signal }));
+      const page = await fetchAgain();
       for (const old of document.querySelectorAll("[data-live]")) update(old, page.getElementById(old.id) ?? old);
     });
   }
   setTimeout(refresh, REFRESH_MS);
+}
+
+/** Loads a page again that an outage has left incomplete, as soon as the outage is over. */
+async function recover() {
+  const page = document.hidden ? null : await fetchAgain().catch(() => null);
+  if (page && !page.getElementById("outage")) location.reload();
+  else setTimeout(recover, REFRESH_MS);
 }
 
 /**
@@ -160,8 +197,12 @@ addEventListener("submit", (event) => {
   const form = /** @type {HTMLFormElement} */ (event.target);
   if (event.defaultPrevented || form.method !== "post") return;
   const question = event.submitter?.dataset.confirm ?? form.dataset.confirm;
-  if (form.ariaBusy || (question && !confirm(question))) event.preventDefault();
-  else form.ariaBusy = "true";
+  if (form.ariaBusy || (question && !confirm(question))) return event.preventDefault();
+  form.ariaBusy = "true";
+  if ("keep" in form.dataset) {
+    event.preventDefault();
+    post(form, event.submitter?.getAttribute("formaction") ?? form.action);
+  }
 });
 
 addEventListener("pageshow", () => [...document.forms].forEach((form) => (form.ariaBusy = null)));
@@ -184,3 +225,6 @@ if (listing) attempt(() => fill(listing));
 if (revealForm) setUpReveal(revealForm);
 if (importForm) setUpImport(importForm);
 if (document.querySelector("[data-live]")) setTimeout(refresh, REFRESH_MS);
+if (document.getElementById("outage")) setTimeout(recover, REFRESH_MS);
+const prefilled = document.querySelector("input[autofocus]");
+if (prefilled instanceof HTMLInputElement) prefilled.setSelectionRange(prefilled.value.length, prefilled.value.length);

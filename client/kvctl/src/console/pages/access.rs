@@ -6,14 +6,18 @@ use maud::{Markup, html};
 
 use super::{Outcome, Reply};
 use crate::{
-    command::access::can,
+    command::access::{
+        can,
+        grant::{known_identities, warn_unless_known},
+    },
     console::{
         request::{Link, Request},
         state::Console,
-        view::{Tone, field, paged, select, table},
+        view::{Tone, field, paged, select, table, warnings},
     },
     convert::{arguments::parse_identity, text::escape},
     error::CommandError,
+    output::Output,
 };
 
 pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
@@ -23,13 +27,15 @@ pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
     }
     let (roles, grants) = (access.roles().await?, access.grants().await?);
     let (shown, links) = paged(&grants, request, Link::to("access"))?;
+    let known = known_identities(&console.client).await?;
+    let grants = html! { @for one in shown { (grant(one, known.contains(&one.identity))) } };
     let names: Vec<&str> = roles.iter().map(|role| role.name.as_str()).collect();
     let content = html! {
         (question(request, true))
         h2 { "Grants" }
-        (table(&["Identity", "Roles"], "There are no grants.", html! { @for one in shown { (grant(one)) } }))
+        (table(&["Identity", "Roles"], "There are no grants.", grants))
         (links)
-        form.row method="post" action="access-grant" {
+        form.row method="post" action="access-grant" data-keep {
             label { "Identity" input name="identity" autocomplete="off" required; }
             (select("Role", "role", Some("Select a role"), &names, ""))
             button { "Grant" }
@@ -40,12 +46,26 @@ pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
     Ok(Reply::page("Access", content))
 }
 
-/// Asks the servers about each identity that has a role, so the answer is the one that they enforce.
 pub(super) async fn check(console: &Console, request: &Request) -> Outcome {
+    let access = console.client.access();
+    let own = access.can("", Capability::AdminPolicy, None).await?;
+    let form = question(request, own.allowed);
+    Ok(Reply::below_form(
+        "Access",
+        form,
+        answers(console, request, own).await,
+    ))
+}
+
+/// Asks the servers about each identity that has a role, so the answer is the one that they enforce.
+async fn answers(
+    console: &Console,
+    request: &Request,
+    own: AccessDecision,
+) -> Result<Markup, CommandError> {
     let access = console.client.access();
     let capability = request.required("capability")?;
     let range = can::range(capability, request.optional::<String>("key")?.as_deref())?;
-    let own = access.can("", Capability::AdminPolicy, None).await?;
     let identities: Vec<String> = if own.allowed {
         access
             .grants()
@@ -71,27 +91,28 @@ pub(super) async fn check(console: &Console, request: &Request) -> Outcome {
         request.link("access-check", &["capability", "key"]),
     )?;
     let rows = html! { @for one in shown { (decision(one)) } };
-    let content = html! {
-        (question(request, own.allowed))
+    Ok(html! {
         (table(&["Identity", "Answer", "Why"], "No identity has a role.", rows))
         (links)
-    };
-    Ok(Reply::page("Access", content))
+    })
 }
 
 pub(super) async fn change_grant(console: &Console, request: &Request) -> Outcome {
     let identity = parse_identity(request.text("identity").trim()).map_err(CommandError::usage)?;
     let role: String = request.required("role")?;
     let access = console.client.access();
+    let output = Output::collecting();
     let message = if request.bytes("remove").is_empty() {
         access.change_grant(identity.clone(), &[&role], &[]).await?;
+        warn_unless_known(&output, &console.client, &identity).await;
         format!("{identity} now has the role {role}.")
     } else {
         access.change_grant(identity.clone(), &[], &[&role]).await?;
         format!("{identity} no longer has the role {role}.")
     };
     console.refresh_operator().await;
-    Ok(Reply::Done(Link::to("access"), Tone::Good.message(message)))
+    let result = html! { (Tone::Good.message(message)) (warnings(output)) };
+    Ok(Reply::Done(Link::to("access"), result))
 }
 
 fn question(request: &Request, is_administrator: bool) -> Markup {
@@ -124,13 +145,13 @@ fn decision(decision: &AccessDecision) -> Markup {
     }
 }
 
-fn grant(grant: &AccessGrant) -> Markup {
+fn grant(grant: &AccessGrant, is_known: bool) -> Markup {
     let action = Link::to("access-grant")
         .with("identity", &grant.identity)
         .with("remove", "yes");
     html! {
         tr {
-            td { (grant.identity) }
+            td { (grant.identity) @if !is_known { " " (Tone::Warning.badge("no such identity")) } }
             td {
                 div.actions {
                     @for role in &grant.roles {

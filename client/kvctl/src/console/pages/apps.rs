@@ -7,10 +7,11 @@ pub(super) mod failover;
 pub(super) mod files;
 pub(super) mod history;
 
+use holdfast_client::Severity;
 use holdfast_model::condition::{Assessment, Condition};
 use maud::{Markup, html};
 
-use super::{Outcome, Reply};
+use super::{Outcome, Reply, overview};
 use crate::{
     command::condition::{Assessments, cell},
     console::{
@@ -43,10 +44,13 @@ pub(super) async fn list(console: &Console) -> Outcome {
         }
     };
     let headings = ["App", "Condition", "Runs on", "Spares", "Reason"];
-    let empty = "No apps. `kvctl app add` creates one.";
+    let empty = match assessments.0 {
+        Ok(_) => "No apps. `kvctl app add` creates one.",
+        Err(_) => "It is not known whether there are apps.",
+    };
     let content = html! {
         div id="services" data-live {
-            (cluster_warning(console))
+            (cluster_state(console))
             (table(&headings, empty, rows))
         }
     };
@@ -63,16 +67,15 @@ fn assessments(console: &Console) -> Assessments {
 }
 
 /// The first page must not hide a problem of the cluster itself.
-fn cluster_warning(console: &Console) -> Markup {
+fn cluster_state(console: &Console) -> Markup {
     let monitor = console.monitor.lock();
-    let problem = monitor
-        .why_outdated()
-        .or_else(|| monitor.health.status.problems.first().cloned());
+    let mut findings = monitor.health.findings.iter();
+    let worst = findings.find(|finding| finding.severity > Severity::Notice);
+    let problem = (monitor.why_outdated()).or_else(|| Some(worst?.description.clone()));
     html! {
-        @if let Some(problem) = problem {
-            p.message.warning role="status" {
-                a href="overview" { "The cluster needs attention" } ": " (prose(&escape(&problem)))
-            }
+        p id="cluster" {
+            a href="overview" { "Cluster" } " " (overview::state(&monitor))
+            @if let Some(problem) = problem { " " (prose(&escape(&problem))) }
         }
     }
 }

@@ -94,6 +94,7 @@ pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
             (select("Result", "result", Some("All"), &["allowed", "denied"], &request.text("result")))
             button { "Filter" }
         }
+        @for damage in damages(console) { (Tone::Bad.message(damage)) }
         @for problem in problems { (Tone::Warning.message(problem)) }
         div id="listing" data-rows=(PAGE_ROWS) {
             (table(&HEADINGS, "No records found.", html! { @for row in rows { (row) } }))
@@ -109,6 +110,7 @@ pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
 
 pub(super) async fn verify(console: &Console) -> Outcome {
     let reports = console.client.audit().verify(None).await?;
+    console.refresh_health().await;
     let result = html! {
         @for report in &reports {
             @let tone = if report.is_whole() { Tone::Good } else { Tone::Bad };
@@ -116,6 +118,14 @@ pub(super) async fn verify(console: &Console) -> Outcome {
         }
     };
     Ok(Reply::Done(Link::to("audit"), result))
+}
+
+/// The logs whose last verification has failed.
+fn damages(console: &Console) -> Vec<String> {
+    let monitor = console.monitor.lock();
+    let findings = monitor.health.findings.iter();
+    let damages = findings.filter(|finding| finding.id == "audit-damaged");
+    damages.map(|finding| finding.description.clone()).collect()
 }
 
 impl Window {

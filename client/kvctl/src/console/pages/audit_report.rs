@@ -2,7 +2,7 @@
 
 use axum::body::Body;
 use holdfast_client::AuditFilter;
-use maud::html;
+use maud::{Markup, html};
 
 use super::{
     Outcome, Reply,
@@ -24,6 +24,25 @@ use crate::{
 };
 
 pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
+    Ok(page(request, records(console, request).await))
+}
+
+fn page(request: &Request, answer: Result<Markup, CommandError>) -> Reply {
+    let form = html! {
+        form.row action="audit-report" role="search" {
+            (field("Since", "since", &request.text("since"), "2026-03-01 or 30d"))
+            (field("Until", "until", &request.text("until"), "Now"))
+            (field("Identity", "identity", &request.text("identity"), "All"))
+            (field("Prefix", "prefix", &request.text("prefix"), "All targets"))
+            (field("Action", "action", &request.text("action"), "All, or such as reveal"))
+            button { "Show" }
+            (download::buttons("audit-download"))
+        }
+    };
+    Reply::below_form("Audit report", form, answer)
+}
+
+async fn records(console: &Console, request: &Request) -> Result<Markup, CommandError> {
     let mut search = console.client.audit().search(filter(request)?).await?;
     let mut records = Vec::new();
     while records.len() <= MAX_ROWS
@@ -32,28 +51,22 @@ pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
         records.extend(more);
     }
     let rows = html! { @for record in records.iter().take(MAX_ROWS) { (row(record, columns(search.names(), record))) } };
-    let content = html! {
-        form.row action="audit-report" role="search" {
-            (field("Since", "since", &request.text("since"), "2026-03-01 or 30d"))
-            (field("Until", "until", &request.text("until"), "Now"))
-            (field("Identity", "identity", &request.text("identity"), "All"))
-            (field("Prefix", "prefix", &request.text("prefix"), "All targets"))
-            (field("Action", "action", &request.text("action"), "All, or such as reveal"))
-            button { "Show" }
-        }
-        (download::links(request.link("audit-download", &["since", "until", "identity", "prefix", "action"])))
+    Ok(html! {
         @for gap in search.gaps() { (Tone::Warning.message(gap)) }
         @if records.len() > MAX_ROWS {
             (Tone::Neutral.message(format!("These are the first {MAX_ROWS} records. A download has all, and names gaps.")))
         }
         (table(&HEADINGS, "No records match.", rows))
-    };
-    Ok(Reply::page("Audit report", content))
+    })
 }
 
 pub(super) async fn download(console: &Console, request: &Request) -> Outcome {
     let format = download::format(request)?;
-    let mut export = Export::start(&console.client, filter(request)?, format).await?;
+    let filter = match filter(request) {
+        Ok(filter) => filter,
+        Err(mistake) => return Ok(page(request, Err(mistake))),
+    };
+    let mut export = Export::start(&console.client, filter, format).await?;
     // Read here, so that a refusal is a page.
     let first = download::start(format).to_owned() + &export.next().await?.unwrap_or_default();
     let parts =

@@ -38,6 +38,7 @@ pub(super) async fn list(console: &Console, request: &Request) -> Outcome {
             span.faint { "A backup is stored on one node. Keep a copy elsewhere." }
             button.primary { "Create a backup" }
         }
+        @for why in shown.iter().flat_map(|backup| &backup.failed_test) { (Tone::Bad.message(format!("A test has failed: {why}"))) }
         @for problem in &all.problems { (Tone::Warning.message(problem)) }
         (table(&headings, "There is no backup yet.", rows))
         (links)
@@ -104,7 +105,10 @@ fn row(backup: &BackupFile, cluster: &str) -> Markup {
     html! {
         tr {
             @if backup.problem.is_empty() {
-                td title=(backup.name) { (time::short(backup.at)) }
+                td title=(backup.name) {
+                    (time::short(backup.at))
+                    @if backup.failed_test.is_some() { " " (Tone::Bad.badge("test failed")) }
+                }
                 td { (backup.member_name) }
                 td { (backup.revision) }
                 td { (number(backup.keys)) }

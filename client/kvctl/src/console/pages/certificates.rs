@@ -4,14 +4,14 @@ use std::time::SystemTime;
 
 use holdfast_client::{
     Capability, Fleet, Timestamp,
-    certificates::{CertificateInfo, CertificateName, StoredCertificate},
+    certificates::{CertificateChain, CertificateName, StoredCertificate},
 };
 use maud::{Markup, html};
 
 use super::{Outcome, Reply};
 use crate::{
     command::certificate::{
-        list::{SOON, names},
+        list::{SOON, first_to_expire, names},
         missing,
         status::Installed,
     },
@@ -29,12 +29,12 @@ pub(super) async fn list(console: &Console, request: &Request) -> Outcome {
         let message = Tone::Neutral.message("Your roles do not allow reading any certificate.");
         return Ok(Reply::page("Certificates", message));
     };
-    all.sort_by_key(|one| info(one).map(|info| info.not_after));
+    all.sort_by_key(end);
     let (shown, links) = paged(&all, request, Link::to("certificates"))?;
     let rows = html! {
         @for one in shown {
             @let nodes = installations(one, &fleet);
-            @let newest = nodes.iter().filter(|node| node.state == "newest").count();
+            @let newest = nodes.iter().filter(|node| node.is_current).count();
             tr {
                 td { a href=(Link::to("certificates-show").with("name", one.name.as_str())) { (one.name) } }
                 td { (expiry(one)) }
@@ -96,7 +96,7 @@ pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
     )?;
     let rows = html! {
         @for node in shown {
-            @let tone = if node.state == "newest" { Tone::Good } else { Tone::Warning };
+            @let tone = if node.is_current { Tone::Good } else { Tone::Warning };
             tr {
                 td { (escape(&node.node)) }
                 td { (tone.badge(node.state)) }
@@ -123,8 +123,11 @@ pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
         @if let Some(Err(error)) = &one.chain { (Tone::Bad.message(error)) }
         dl.card.properties {
             dt { "Expires" } dd { (expiry(&one)) }
-            @if let Some(info) = info(&one) {
+            @if let Some(info) = chain(&one).map(CertificateChain::info) {
                 dt { "Valid (UTC)" } dd { (date(info.not_before)) " to " (date(info.not_after)) }
+                @if let Some(first) = chain(&one).map(first_to_expire).filter(|it| it.not_after < info.not_after) {
+                    dt { "Chain ends (UTC)" } dd { (date(first.not_after)) " with " (escape(&first.subject)) }
+                }
                 dt { "Valid for" } dd { (escape(&names(&one))) }
                 dt { "Issuer" } dd { (escape(&info.issuer)) }
                 dt { "Serial" } dd { code { (info.serial) } }
@@ -137,16 +140,21 @@ pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
             dt { "Changed (UTC)" } dd { (time::short(one.at)) " by " (escape(&one.author)) }
         }
         h2 { "Where it is installed" }
-        div id="installations" data-live {
+        div id="installations" {
             (table(&headings, "No agent reports it. Install it with `[[certificate]]` in `kvagent.toml`.", rows))
             (links)
         }
     };
+    let content = html! { div id="certificate" data-live { (content) } };
     Ok(Reply::page(format!("Certificate {name}"), content))
 }
 
-fn info(one: &StoredCertificate) -> Option<&CertificateInfo> {
-    Some(one.chain.as_ref()?.as_ref().ok()?.info())
+fn chain(one: &StoredCertificate) -> Option<&CertificateChain> {
+    one.chain.as_ref()?.as_ref().ok()
+}
+
+fn end(one: &StoredCertificate) -> Option<SystemTime> {
+    Some(first_to_expire(chain(one)?).not_after)
 }
 
 fn installations(one: &StoredCertificate, fleet: &Fleet) -> Vec<Installed> {
@@ -159,7 +167,7 @@ fn installations(one: &StoredCertificate, fleet: &Fleet) -> Vec<Installed> {
 }
 
 fn expiry(one: &StoredCertificate) -> Markup {
-    match info(one).map(|info| info.not_after.duration_since(SystemTime::now())) {
+    match end(one).map(|end| end.duration_since(SystemTime::now())) {
         None if one.chain.is_some() => Tone::Bad.badge("damaged"),
         None => Tone::Neutral.badge("requested"),
         Some(Err(_)) => Tone::Bad.badge("expired"),

@@ -196,6 +196,21 @@ fn badge(deposit: &Deposit) -> Markup {
 }
 
 pub(super) async fn report(console: &Console, request: &Request) -> Outcome {
+    Ok(report_page(request, problem_table(console, request).await))
+}
+
+fn report_page(request: &Request, answer: Result<Markup, CommandError>) -> Reply {
+    let form = html! {
+        form.row action="escrow-report" {
+            (field("Age from which a key is old", "age", &request.text("age"), report::DEFAULT_AGE))
+            button { "Show" }
+            (download::buttons("escrow-download"))
+        }
+    };
+    Reply::below_form("Escrow report", form, answer)
+}
+
+async fn problem_table(console: &Console, request: &Request) -> Result<Markup, CommandError> {
     let problems = problems(console, request).await?;
     let (shown, links) = paged(&problems, request, request.link("escrow-report", &["age"]))?;
     let rows = html! {
@@ -217,22 +232,19 @@ pub(super) async fn report(console: &Console, request: &Request) -> Outcome {
         "Revealed",
         "Detail",
     ];
-    let content = html! {
-        form.row action="escrow-report" {
-            (field("Age from which a key is old", "age", &request.text("age"), report::DEFAULT_AGE))
-            button { "Show" }
-        }
-        (download::links(request.link("escrow-download", &["age"])))
+    Ok(html! {
         (table(&headings, "No machine needs attention.", rows))
         (links)
-    };
-    Ok(Reply::page("Escrow report", content))
+    })
 }
 
 pub(super) async fn download(console: &Console, request: &Request) -> Outcome {
     let format = download::format(request)?;
-    let text = download::start(format).to_owned()
-        + &report::export(&problems(console, request).await?, format);
+    let problems = match problems(console, request).await {
+        Ok(problems) => problems,
+        Err(error) => return Ok(report_page(request, Err(error))),
+    };
+    let text = download::start(format).to_owned() + &report::export(&problems, format);
     Ok(Reply::Other(download::response(
         "escrow",
         format,

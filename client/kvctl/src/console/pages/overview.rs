@@ -7,6 +7,8 @@ use super::Reply;
 use crate::{
     command::cluster::status::{member_row, newest_backup},
     console::{
+        monitor::Monitor,
+        operator::Operator,
         state::Console,
         view::{PAGE_ROWS, Tone, chart::chart, finding, number, table},
     },
@@ -16,6 +18,43 @@ use crate::{
 pub(super) fn show(console: &Console) -> Reply {
     let operator = console.operator.lock().clone();
     let monitor = console.monitor.lock();
+    let content = match monitor.why_outdated() {
+        Some(why) => unknown(&monitor, &why),
+        None => known(&monitor, &operator),
+    };
+    Reply::page(
+        "Overview",
+        html! { div id="overview" data-live { (content) } },
+    )
+}
+
+/// The state of the cluster in one word.
+pub(super) fn state(monitor: &Monitor) -> Markup {
+    let findings = monitor.health.findings.iter();
+    match findings.map(|finding| finding.severity).max() {
+        _ if monitor.why_outdated().is_some() => Tone::Bad.badge("Unknown"),
+        _ if !monitor.health.status.has_quorum() => Tone::Bad.badge("No quorum"),
+        Some(Severity::Critical) => Tone::Bad.badge("Critical"),
+        Some(Severity::Warning) => Tone::Warning.badge("Warning"),
+        Some(Severity::Notice) | None => Tone::Good.badge("Healthy"),
+    }
+}
+
+/// An outdated report says nothing.
+fn unknown(monitor: &Monitor, why: &str) -> Markup {
+    let age = duration::show(monitor.received.elapsed());
+    html! {
+        div id="summary" {
+            (Tone::Bad.message(format!("No node has answered for {age}: {why}")))
+            dl.figures {
+                div.card { dt { "Cluster" } dd { (state(monitor)) } }
+                @for figure in ["Nodes up", "Leader", "Findings"] { div.card { dt { (figure) } dd { "unknown" } } }
+            }
+        }
+    }
+}
+
+fn known(monitor: &Monitor, operator: &Operator) -> Markup {
     let ClusterHealth {
         status, findings, ..
     } = &monitor.health;
@@ -28,24 +67,13 @@ pub(super) fn show(console: &Console) -> Reply {
         .iter()
         .filter(|member| member.reachable)
         .count();
-    let state = match findings.iter().map(|finding| finding.severity).max() {
-        _ if monitor.failure.is_some() => Tone::Bad.badge("Unreachable"),
-        _ if !status.has_quorum() => Tone::Bad.badge("No quorum"),
-        Some(Severity::Critical) => Tone::Bad.badge("Critical"),
-        Some(Severity::Warning) => Tone::Warning.badge("Warning"),
-        Some(Severity::Notice) | None => Tone::Good.badge("Healthy"),
-    };
     let headings = [
         "Node", "State", "Role", "Address", "Applied", "Lag", "Version",
     ];
-    let content = html! {
-        div id="summary" data-live {
-            @if let Some(failure) = &monitor.failure {
-                @let age = duration::show(monitor.received.elapsed());
-                (Tone::Bad.message(format!("This page shows the state of {age} ago: {failure}")))
-            }
+    html! {
+        div id="summary" {
             dl.figures {
-                div.card { dt { "Cluster" } dd { (state) } }
+                div.card { dt { "Cluster" } dd { (state(monitor)) } }
                 div.card { dt { "Nodes up" } dd { (reachable) " of " (status.members.len()) } }
                 div.card { dt { "Leader" } dd { (leader.map_or("none", |leader| leader.member.name.as_str())) } }
                 div.card { dt { "Keys" } dd { (number(status.keys)) } }
@@ -58,18 +86,17 @@ pub(super) fn show(console: &Console) -> Reply {
             (chart("writes", "Writes per second", &monitor.samples, |sample| sample.writes))
         }
         h2 { "Findings" }
-        ul.card.findings id="findings" data-live {
-            @for one in findings.iter().take(PAGE_ROWS) { (finding::item(one, &operator)) }
+        ul.card.findings id="findings" {
+            @for one in findings.iter().take(PAGE_ROWS) { (finding::item(one, operator)) }
             @if findings.is_empty() { li.faint { "Nothing needs attention." } }
             @if findings.len() > PAGE_ROWS { li { code { "kvctl check" } " lists all " (findings.len()) "." } }
         }
         h2 { "Nodes" }
-        div id="nodes" data-live {
+        div id="nodes" {
             (table(&headings, "No nodes are reported.", html! { @for member in &status.members { (node(member)) } }))
             p.faint { "Term " (status.term) " · " (newest_backup(status)) }
         }
-    };
-    Reply::page("Overview", content)
+    }
 }
 
 fn node(member: &MemberStatus) -> Markup {

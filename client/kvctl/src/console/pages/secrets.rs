@@ -1,24 +1,29 @@
 //! Names and versions of secrets. The script fetches a value separately, so that no page contains one.
 
+pub(super) mod write;
+
 use axum::{body::Bytes, response::IntoResponse as _};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use holdfast_client::{Capability, Entry, HistoryOptions, RevealOptions};
+use holdfast_client::{Capability, Entry, History, HistoryOptions, RevealOptions};
 use holdfast_model::secret::list;
 use maud::{Markup, html};
 use zeroize::Zeroizing;
 
 use super::{Outcome, Reply};
 use crate::{
-    command::secret::{history::kind, list::age},
+    command::secret::{history::shown_kind, list::age},
     console::{
         request::{Link, Request},
+        rights::KeyRights,
         scan::{Scan, Visit},
         state::Console,
-        view::{Tone, keys, select, table},
+        view::{Tone, field, keys, select, table, warnings},
     },
     convert::text::escape,
     error::CommandError,
+    output::Output,
     plaintext::is_printable,
+    reverts,
 };
 
 pub(super) async fn list(console: &Console, request: &Request) -> Outcome {
@@ -27,6 +32,10 @@ pub(super) async fn list(console: &Console, request: &Request) -> Outcome {
         request.text("search").to_lowercase(),
     );
     let ranges = console.allowed(Capability::List, prefix).await?;
+    let may_create = console.may_somewhere(Capability::Create, prefix).await?;
+    let revealable = console.allowed(Capability::Reveal, prefix).await?;
+    let has_unlisted =
+        (revealable.iter()).any(|it| !ranges.iter().any(|range| it.is_within(range)));
     let listing = if !ranges.is_empty() {
         let scan = Scan {
             ranges,
@@ -46,7 +55,17 @@ pub(super) async fn list(console: &Console, request: &Request) -> Outcome {
     } else {
         keys::not_listable("secrets", prefix)
     };
-    let content = html! { (keys::search_form("secrets", request, "Name")) (listing) };
+    let content = html! {
+        div.toolbar {
+            (keys::breadcrumbs("secrets", prefix))
+            @if may_create { a.button.primary href=(request.link("secrets-new", &["prefix"])) { "New secret" } }
+        }
+        (keys::search_form("secrets", request, "Name"))
+        (listing)
+        @if has_unlisted {
+            form.row action="secrets-key" { (field("A secret that is not listed", "key", "", "Its key")) button { "Open" } }
+        }
+    };
     Ok(Reply::page("Secrets", content))
 }
 
@@ -66,19 +85,29 @@ fn visit(entry: &Entry, search: &str) -> Visit {
 
 pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
     let key = request.key()?;
-    // Only a history with values tells secret versions from plain ones. The values are not shown.
-    let values = console.may(Capability::Read, &key).await?;
+    let rights = KeyRights::ask(console, &key).await?;
+    let current = rights.current(console, &key).await?;
+    // Only a history with values tells secret versions from plain and destroyed ones. The values are not shown.
+    let values = rights.may_read;
     let may_reveal = console.may(Capability::Reveal, &key).await?;
     let options = HistoryOptions {
         limit: PAGE_VERSIONS,
         before: request.revision("before")?,
         values,
     };
-    let history = console.client.key_history(key.clone(), options).await?;
-    let secret = history
+    let history = if rights.may_list {
+        console.client.key_history(key.clone(), options).await?
+    } else {
+        History {
+            versions: Vec::new(),
+            more: false,
+        }
+    };
+    let kept = history
         .versions
         .iter()
-        .filter(|version| !version.deleted && (!values || version.entry.is_secret()));
+        .filter(|it| !it.deleted && !it.destroyed);
+    let secret = kept.filter(|version| !values || version.entry.is_secret());
     let revisions: Vec<String> = secret
         .map(|version| version.entry.modified.to_string())
         .collect();
@@ -88,7 +117,8 @@ pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
             tr {
                 td { (version.entry.version) }
                 td { (version.entry.modified) }
-                td { @if values || version.deleted { (Tone::Neutral.badge(kind(version))) } }
+                @let tone = if version.destroyed { Tone::Bad } else { Tone::Neutral };
+                td { @if values || version.deleted { (tone.badge(shown_kind(version))) } }
                 td { (age(version.entry.at)) }
                 (keys::authorship(&version.entry))
             }
@@ -103,6 +133,13 @@ pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
         "Author",
         "Note",
     ];
+    let empty = if rights.may_list {
+        "No versions are kept."
+    } else {
+        "Your roles do not allow listing the versions."
+    };
+    let output = Output::collecting();
+    reverts::warn(&output, &console.client, [&key]).await;
     let content = html! {
         div.toolbar { (keys::breadcrumbs("secrets", key.as_bytes())) }
         @if may_reveal {
@@ -110,8 +147,13 @@ pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
         } @else {
             (Tone::Neutral.message("Your roles do not allow revealing this secret."))
         }
+        @if let Some(way) = rights.way(current.as_ref()) {
+            h2 { "Change it" }
+            (warnings(output))
+            (write::replacement(&key, current.map_or(0, |entry| entry.modified.get()), way))
+        }
         h2 { "Versions" }
-        (table(&headings, "No versions are kept.", rows))
+        (table(&headings, empty, rows))
         p.actions { (keys::older_versions("secrets-key", &history)) }
     };
     Ok(Reply::page(keys::name(key.as_bytes()), content))
@@ -141,7 +183,7 @@ pub(super) fn reveal_form(action: &Link, choice: Markup) -> Markup {
 /// The reason in a request of that form.
 pub(super) fn reason(request: &Request) -> Result<String, CommandError> {
     // Without the script, the browser would show the response as a page and keep it in its history.
-    if request.bytes("script").is_empty() {
+    if !request.is_from_script() {
         return Err(CommandError::usage(
             "revealing needs JavaScript; enable it, or use `kvctl secret get`",
         ));

@@ -32,7 +32,7 @@ pub(in crate::console) fn chart(
     };
     let line = samples.iter().map(point).collect::<Vec<_>>().join(" ");
     html! {
-        figure.card.chart id=(id) data-live {
+        figure.card.chart id=(id) {
             figcaption { (title) strong { (samples.back().map(rate).map_or_else(|| "–".to_owned(), show)) } }
             div.y-axis aria-hidden="true" { span { (show(top)) } span { (show(top / 2.0)) } span { "0" } }
             svg viewBox="0 0 100 100" preserveAspectRatio="none" role="img" aria-label={ "Peak: " (show(peak)) } {

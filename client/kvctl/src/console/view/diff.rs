@@ -33,6 +33,7 @@ pub(in crate::console) fn diff(before: Option<&Value>, after: Option<&Value>) ->
         @if let Some((old, new)) = kinds.filter(|(old, new)| old != new) {
             (Tone::Warning.message(format!("The type changes from {old} to {new}.")))
         }
+        @if after.is_none() { (Tone::Warning.message("This change deletes the key.")) }
         div.diff {
             @for change in changes.by_ref().take(MAX_LINES) {
                 @let text = escape(change.value().trim_end_matches('\n'));

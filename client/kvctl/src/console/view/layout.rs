@@ -21,7 +21,7 @@ pub(in crate::console) fn page(
     let body = html! {
         a.skip href="#content" { "Skip to the content" }
         header {
-            a.brand href=(operator.home()) { img src="/icon.svg" alt=""; "Holdfast" }
+            a.brand href=(console.home()) { img src="/icon.svg" alt=""; "Holdfast" }
             nav aria-label="Pages" {
                 @for (page, name) in &operator.sections {
                     a href=(page) aria-current=[(*page == section_of(current)).then_some("page")] { (name) }

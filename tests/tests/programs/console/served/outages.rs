@@ -31,11 +31,12 @@ async fn outages_of_the_provider_and_the_cluster_get_clear_pages() {
     let third = company.cluster.add_node().await.unwrap();
     company.cluster.wait_until_converged().await.unwrap();
     sign_in(&browser, &console, "bob");
-    browser.expect("h1", "Apps");
+    browser.expect("h1", "Overview");
+    browser.follow("Apps");
     for node in [second, third] {
         company.cluster.kill(node);
     }
-    browser.expect("#services", "The cluster needs attention");
+    browser.expect("#cluster", "No quorum");
     browser.follow("Overview");
     browser.expect(".badge", "No quorum");
 
@@ -50,13 +51,13 @@ async fn outages_of_the_provider_and_the_cluster_get_clear_pages() {
         .client_waiting(crate::console::TIMEOUT)
         .await;
     client.unwrap().put("back", "yes").await.unwrap();
-    sign_in_again(&browser, "Apps");
+    sign_in_again(&browser, "Overview");
 
     // The token outlasts the CA that it names.
     company.cluster.run(third).unwrap();
     company.cluster.wait_until_converged().await.unwrap();
     company.admin.ok("ca replace --yes").await;
-    sign_in_again(&browser, "Apps");
+    sign_in_again(&browser, "Overview");
 
     // A new token needs no restart.
     let token = company.admin.token("--sign-in --role shop").await;

@@ -42,7 +42,7 @@ async fn two_people_at_once_have_their_own_rights_and_names() {
     ann.wait("location.pathname == '/escrow'");
     assert_eq!(navigation(&ann), "Escrow");
     ann.check_layout("served-help-desk");
-    bob.expect("h1", "Apps");
+    bob.expect("h1", "Overview");
     bob.expect(".identity", "client/sso.bob");
     bob.check_layout("served-overview");
 

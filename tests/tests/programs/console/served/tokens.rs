@@ -75,7 +75,7 @@ async fn wrong_tokens_are_refused_and_new_signing_keys_work() {
     drop(provider);
     let _provider = Provider::start(&company).await;
     sign_in(&browser, &console, "bob");
-    browser.expect("h1", "Apps");
+    browser.expect("h1", "Overview");
 
     let (log, session) = (console.log(), browser.cookie("__Host-holdfast"));
     let code = returned.split(['=', '&']).nth(1).unwrap();

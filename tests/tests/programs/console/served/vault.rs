@@ -122,7 +122,7 @@ async fn people_sign_in_with_vault() {
         json!({ "verification_ttl": 0 }),
     );
     vault.sign_in(&bob, &console, &tokens[1]);
-    bob.expect("h1", "Apps");
+    bob.expect("h1", "Overview");
     bob.expect(".identity", "client/sso.bob");
     ann.follow("Escrow");
     ann.expect(".identity", "client/sso.ann");

@@ -1,12 +1,9 @@
 //! What an import changes, as text and as JSON.
 
-use holdfast_client::{
-    Key,
-    formats::{Change, ImportPlan, Imported},
-};
+use holdfast_client::formats::{Change, ImportPlan, Imported};
 use serde_json::{Value as Json, json};
 
-use super::super::diff;
+use super::{super::diff, draft::Decided};
 use crate::{
     convert::{
         text::count,
@@ -19,11 +16,7 @@ use crate::{
 
 /// An import that was made or, without `done`, planned.
 pub(super) struct Report<'a> {
-    /// The prefix of the imported keys.
-    pub(super) prefix: &'a str,
-    pub(super) plan: &'a ImportPlan,
-    /// Keys that are encrypted, besides those of the plan.
-    pub(super) secrets: &'a [Key],
+    pub(super) import: &'a Decided,
     pub(super) done: Option<Imported>,
 }
 
@@ -34,8 +27,8 @@ impl Report<'_> {
             return output.json(&self.to_json());
         }
         if self.done.is_none() {
-            show_changes(output, self.plan)?;
-            for key in self.secrets {
+            show_changes(output, &self.import.plan)?;
+            for key in &self.import.secrets {
                 output.line(format_args!("{key}: encrypted as a secret"))?;
             }
         }
@@ -43,13 +36,13 @@ impl Report<'_> {
             added,
             changed,
             deleted,
-        } = ChangeCounts::of(self.plan.changes());
+        } = ChangeCounts::of(self.import.plan.changes());
         let mut counts = format!(
             "{added} added, {changed} changed, {deleted} deleted, {} unchanged",
-            self.plan.unchanged()
+            self.import.unchanged
         );
-        if !self.secrets.is_empty() {
-            counts.push_str(&format!(", {} encrypted", self.secrets.len()));
+        if !self.import.secrets.is_empty() {
+            counts.push_str(&format!(", {} encrypted", self.import.secrets.len()));
         }
         output.info(match self.done {
             None => format!("dry run, nothing was written: {counts}"),
@@ -66,7 +59,7 @@ impl Report<'_> {
                 revision: Some(revision),
                 ..
             }) => {
-                let keys = self.plan.changes().len() + self.secrets.len();
+                let keys = self.import.keys();
                 let keys = count(keys as u64, "key");
                 format!("{keys} written ({counts}) at revision {revision}")
             }
@@ -80,24 +73,24 @@ impl Report<'_> {
             added,
             changed,
             deleted,
-        } = ChangeCounts::of(self.plan.changes());
-        let changes = self.plan.changes().iter().map(|change| {
+        } = ChangeCounts::of(self.import.plan.changes());
+        let changes = self.import.plan.changes().iter().map(|change| {
             let sides = json!({
                 "before": change.before.as_ref().map(|before| ValueView::new(&before.value)),
                 "after": change.after.as_ref().map(ValueView::new),
             });
             join(KeyView::new(&change.key), sides)
         });
-        let secrets = self.secrets.iter().map(KeyView::new);
+        let secrets = self.import.secrets.iter().map(KeyView::new);
         json!({
-            "prefix": self.prefix,
+            "prefix": self.import.prefix,
             "dry_run": self.done.is_none(),
             "revision": self.done.and_then(|done| done.revision),
-            "batches": self.plan.revisions(),
+            "batches": self.import.plan.revisions(),
             "added": added,
             "changed": changed,
             "deleted": deleted,
-            "unchanged": self.plan.unchanged(),
+            "unchanged": self.import.unchanged,
             "changes": changes.collect::<Vec<_>>(),
             "secrets": secrets.collect::<Vec<_>>(),
         })
@@ -135,7 +128,10 @@ impl ChangeCounts {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_client::formats::{self, Format};
+    use holdfast_client::{
+        Key,
+        formats::{self, Format},
+    };
 
     use super::*;
 
@@ -144,9 +140,12 @@ mod tests {
         let document = formats::read(b"A=1\n", Format::Env).unwrap();
         let plan = ImportPlan::new(&document, "p", []).unwrap();
         let report = Report {
-            prefix: "p/",
-            plan: &plan,
-            secrets: &[Key::try_from("p/B").unwrap()],
+            import: &Decided {
+                prefix: "p/".to_owned(),
+                plan,
+                secrets: vec![Key::try_from("p/B").unwrap()],
+                unchanged: 0,
+            },
             done: None,
         };
         assert_eq!(

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use futures::future::join_all;
 use globset::{GlobBuilder, GlobSet, GlobSetBuilder};
 use holdfast_client::{
-    Client, Key, Secret, Value,
+    Capability, Client, Key, KeyRange, ReadError, RevealOptions, Secret, Value,
     formats::{Document, ImportPlan, Parameter, import_prefix, plain_text},
     secret::{self, SecretType},
 };
@@ -141,15 +142,25 @@ impl Secrets {
         Ok(self.keys.iter().cloned().collect())
     }
 
-    /// The file may still have a value that was destroyed. Nothing is left to compare it with.
-    pub(crate) async fn warn_of_destroyed(&self, client: &Client, output: &Output) {
-        for key in &self.keys {
-            if client.has_destroyed_version(key).await.unwrap_or(false) {
-                output.warn(format_args!(
-                    "a value of the secret {key} was destroyed; if the file still has that value, this import brings it back"
-                ));
+    /// Takes out the secrets that the store is known to have already, and returns their keys.
+    pub(crate) async fn take_equal(&mut self, client: &Client) -> BTreeSet<Key> {
+        let pairs = Vec::from_iter(self.keys.drain(..).zip(self.values.drain(..)));
+        let mut equal = BTreeSet::new();
+        for chunk in pairs.chunks(CONCURRENT_COMPARISONS) {
+            let compared = chunk
+                .iter()
+                .map(|(key, secret)| is_stored(client, key, secret));
+            let compared = join_all(Vec::from_iter(compared)).await;
+            for ((key, secret), is_stored) in chunk.iter().cloned().zip(compared) {
+                if is_stored.unwrap_or(false) {
+                    equal.insert(key);
+                } else {
+                    self.keys.push(key);
+                    self.values.push(secret);
+                }
             }
         }
+        equal
     }
 
     /// Returns the keys that the plan then encrypts.
@@ -164,6 +175,30 @@ impl Secrets {
     pub(crate) fn into_pairs(self) -> Vec<(Key, Secret)> {
         self.keys.into_iter().zip(self.values).collect()
     }
+}
+
+/// Compares in an audited reveal. `false` unless the caller may reveal the key without giving a reason.
+async fn is_stored(client: &Client, key: &Key, secret: &Secret) -> Result<bool, ReadError> {
+    let access = client.access();
+    let right = access.can("", Capability::Reveal, Some(KeyRange::single(key)));
+    let right = right.await?;
+    if !right.allowed || right.reason_required {
+        return Ok(false);
+    }
+    if !(client.get(key.clone()).await?).is_some_and(|found| found.entry.is_secret()) {
+        return Ok(false);
+    }
+    let options = RevealOptions {
+        reason: "comparison by an import".to_owned(),
+        ..RevealOptions::default()
+    };
+    let stored = client
+        .secrets()
+        .reveal_with(key.clone(), options)
+        .await?
+        .secret;
+    let stored = secret::to_value(&stored).unwrap_or_else(|| stored.expose().clone().into());
+    Ok(secret::to_value(secret) == Some(stored))
 }
 
 /// Dates become text, because templates would show their markers.
@@ -193,6 +228,8 @@ pub(super) fn compile(option: &str, patterns: &[String]) -> Result<GlobSet, Comm
     }
     set.build().map_err(invalid)
 }
+
+const CONCURRENT_COMPARISONS: usize = 16;
 
 #[cfg(test)]
 mod tests {

@@ -1,8 +1,10 @@
 //! The settings of a file that look like secrets, and that no option has named. Nothing stores them until someone decides how.
 
+use std::collections::BTreeSet;
+
 use globset::GlobSet;
 use holdfast_client::{
-    Client, ReadError,
+    Client, Key, ReadError,
     formats::{Document, import_prefix},
 };
 use holdfast_model::advice::quoted;
@@ -18,6 +20,7 @@ pub(crate) struct PlaintextArguments {
     plaintext: Vec<String>,
 }
 
+#[derive(Clone)]
 pub(crate) struct Undecided {
     prefix: String,
     /// Below the prefix.
@@ -64,7 +67,18 @@ impl Undecided {
         Ok(undecided)
     }
 
-    /// Asks a person whether to encrypt them. Fails if there is nobody to ask.
+    /// These keys keep their secrets, so they need no decision.
+    pub(crate) fn leave_out(&mut self, keys: &BTreeSet<Key>) {
+        let names = keys
+            .iter()
+            .filter_map(|key| key.as_str()?.strip_prefix(&self.prefix));
+        let names = BTreeSet::from_iter(names);
+        self.names.retain(|name| !names.contains(name.as_str()));
+        self.stored_secrets
+            .retain(|name| !names.contains(name.as_str()));
+    }
+
+    /// Takes them out of the document if a person wants them [encrypted](Self::encrypts).
     pub(crate) fn ask(
         &self,
         session: &Session,
@@ -72,8 +86,16 @@ impl Undecided {
         secrets: &mut Secrets,
         document: &mut Document,
     ) -> Result<(), CommandError> {
+        if self.encrypts(session, may_ask)? {
+            secrets.take_named(document, &self.prefix, &self.names)?;
+        }
+        Ok(())
+    }
+
+    /// Asks a person whether to encrypt them. Fails if there is nobody to ask.
+    pub(crate) fn encrypts(&self, session: &Session, may_ask: bool) -> Result<bool, CommandError> {
         let Some(refusal) = self.refusal() else {
-            return Ok(());
+            return Ok(false);
         };
         let Some(prompt) = session.prompt().filter(|_| may_ask) else {
             return Err(CommandError::usage(format!(
@@ -84,10 +106,14 @@ impl Undecided {
         session
             .output
             .notice(format_args!("these look like secrets: {names}"));
-        if prompt.recommend("Encrypt them? Services then need the right to reveal them. Otherwise all readers see them.")? {
-            secrets.take_named(document, &self.prefix, &self.names)?;
+        let encrypts = prompt.recommend("Encrypt them? Services then need the right to reveal them. Otherwise all readers see them.")?;
+        match self.stored_secrets.first() {
+            Some(name) if !encrypts => Err(CommandError::failed(format!(
+                "{}{name} is a secret, and a file does not replace a secret with plaintext; nothing was written",
+                self.prefix
+            ))),
+            _ => Ok(encrypts),
         }
-        Ok(())
     }
 
     /// Names the keys and both ways on. `None`: there are no such keys.

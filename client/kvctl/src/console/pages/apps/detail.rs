@@ -21,7 +21,7 @@ use crate::{
         pages::{Outcome, Reply},
         request::Request,
         state::Console,
-        view::{Tone, prose, table},
+        view::{Tone, outage_mark, prose, table},
     },
     convert::text::escape,
     error::CommandError,
@@ -52,6 +52,7 @@ pub(in crate::console) async fn show(console: &Console, request: &Request) -> Ou
         (parts.actions)
         div id="state" data-live { (parts.state) }
         (parts.rest)
+        @if !has_quorum { (outage_mark()) }
     };
     Ok(Reply::page(format!("{noun} {name}"), content))
 }

@@ -25,7 +25,7 @@ pub(super) async fn form(console: &Console, service: &Service) -> Result<Markup,
     let moving = format!("Move {name} to another node? It does not answer during the move.");
     let stopping = format!("Stop {name}? No node runs it until you start it.");
     Ok(html! {
-        form.row method="post" action=(action("move")) {
+        form.row method="post" action=(action("move")) data-keep {
             (field("Note for the history", "note", "", ""))
             label {
                 "Target"

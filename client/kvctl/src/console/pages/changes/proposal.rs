@@ -1,6 +1,6 @@
 //! A proposal: its difference, and the decision. Only the revision that the page has shown is decided.
 
-use holdfast_client::{Capability, ChangeState, Key, StoredChange};
+use holdfast_client::{Capability, ChangeState, Key, Secret, StoredChange, Value};
 use holdfast_model::proposal::secret_key;
 use maud::{Markup, html};
 
@@ -14,7 +14,7 @@ use crate::{
         pages::{Outcome, Reply},
         request::{Link, Request},
         state::Console,
-        view::{Tone, diff::diff, field, keys, shorten},
+        view::{Tone, diff::diff, field, keys, shorten, warnings},
     },
     convert::{
         text::{count, escape},
@@ -67,7 +67,7 @@ pub(in crate::console::pages) async fn show(console: &Console, request: &Request
     let content = html! {
         p { (badge(change.state)) " by " (escape(&authors(&found))) ", " (time::short(found.at)) " UTC" }
         @for text in [&change.note, &change.reason] { @if !text.is_empty() { (Tone::Neutral.quote(text)) } }
-        @for warning in output.into_warnings() { (Tone::Warning.message(warning)) }
+        (warnings(output))
         @for difference in differences { (difference) }
         @if !may_read { (Tone::Neutral.message(NOT_READABLE)) }
         @if is_open && is_own {
@@ -76,13 +76,29 @@ pub(in crate::console::pages) async fn show(console: &Console, request: &Request
             form.actions method="post" action=(action("changes-approve")) { button.primary { "Approve" } }
         }
         @if may_reject {
-            form.row method="post" action=(action("changes-reject")) {
+            form.row method="post" action=(action("changes-reject")) data-keep {
                 (field("Reason", "reason", "", "Why not?"))
                 button { @if is_own { "Withdraw" } @else { "Reject" } }
             }
         }
     };
     Ok(Reply::page(format!("Proposal {}", name(&found)), content))
+}
+
+/// Proposes the new value of one key, which is in one of the two lists.
+pub(in crate::console::pages) async fn propose(
+    console: &Console,
+    key: &Key,
+    values: Vec<(Key, Option<Value>)>,
+    secrets: Vec<(Key, Secret)>,
+    note: String,
+) -> Outcome {
+    let changes = console.client.changes();
+    let proposed = changes.propose_with_secrets(change::folder(key), values, secrets, note);
+    Ok(Reply::Done(
+        Link::key("changes-proposal", &proposed.await?),
+        Tone::Good.message("Proposed. Another person has to approve it."),
+    ))
 }
 
 pub(in crate::console::pages) async fn approve(console: &Console, request: &Request) -> Outcome {

@@ -133,8 +133,8 @@ pub(in crate::console::pages) async fn show(console: &Console, request: &Request
             }
             (table(&["Values", "Instance", "Health", "Last report", "Problem"], empty, rows))
             (links)
+            @for difference in differences { (difference) }
         }
-        @for difference in differences { (difference) }
     };
     Ok(Reply::page(
         format!("Rollout for {}", name(&rollout)),

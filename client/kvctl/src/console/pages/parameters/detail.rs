@@ -1,6 +1,6 @@
 //! One parameter: its value, layers and history.
 
-use holdfast_client::{Capability, DeleteOptions, Entry, HistoryOptions, KeyRange, RangeOptions};
+use holdfast_client::{Capability, DeleteOptions, Entry, HistoryOptions, KeyRange};
 use maud::html;
 
 use super::{history, layers};
@@ -8,28 +8,23 @@ use crate::{
     console::{
         pages::{Outcome, Reply},
         request::{Link, Request},
+        rights::KeyRights,
         state::Console,
-        view::{Tone, keys},
+        view::{Tone, keys, warnings},
     },
     convert::{arguments::expected, text::escape_lines},
+    output::Output,
+    reverts,
 };
 
 pub(in crate::console::pages) async fn show(console: &Console, request: &Request) -> Outcome {
     let (client, key) = (&console.client, request.key()?);
-    let may_read = console.may(Capability::Read, &key).await?;
-    let options = RangeOptions {
-        keys_only: !may_read,
-        ..RangeOptions::default()
-    };
-    let current = client
-        .range(KeyRange::single(&key), options)
-        .await?
-        .entries
-        .pop();
+    let rights = KeyRights::ask(console, &key).await?;
+    let (may_read, current) = (rights.may_read, rights.current(console, &key).await?);
     if current.as_ref().is_some_and(Entry::is_secret) {
         return Ok(Reply::redirect(&Link::key("secrets-key", &key)));
     }
-    let may_edit = may_read && console.may(Capability::Write, &key).await?;
+    let may_edit = rights.way(current.as_ref()).is_some();
     let may_delete = console.may(Capability::Delete, &key).await?;
     let layers = layers::section(console, &key, request).await?;
     let revision = current.as_ref().map(|entry| entry.modified);
@@ -38,11 +33,17 @@ pub(in crate::console::pages) async fn show(console: &Console, request: &Request
         before: request.revision("before")?,
         values: may_read,
     };
-    // The value is still useful while a node rebuilds its history.
-    let history = match client.key_history(key.clone(), options).await {
-        Ok(versions) => history::section(&key, &versions, revision, may_edit),
-        Err(error) => Tone::Warning.message(error),
+    let history = if rights.may_list {
+        match client.key_history(key.clone(), options).await {
+            Ok(versions) => history::section(&key, &versions, revision, may_edit && may_read),
+            // The value is still useful while a node rebuilds its history.
+            Err(error) => Tone::Warning.message(error),
+        }
+    } else {
+        Tone::Neutral.message("Your roles do not allow listing the versions of this key.")
     };
+    let output = Output::collecting();
+    reverts::warn(&output, client, [&key]).await;
     let name = keys::name(key.as_bytes());
     let content = html! {
         div.toolbar {
@@ -55,7 +56,7 @@ pub(in crate::console::pages) async fn show(console: &Console, request: &Request
             }
             @if may_edit {
                 a.button.primary href=(Link::key("parameters-edit", &key)) {
-                    @if current.is_some() { "Edit" } @else { "Create" }
+                    @if current.is_some() || !rights.may_list { "Edit" } @else { "Create" }
                 }
             }
         }
@@ -72,9 +73,10 @@ pub(in crate::console::pages) async fn show(console: &Console, request: &Request
                     @if let Some(lease) = entry.lease { " · lease " (lease) }
                 }
             }
-        } @else {
+        } @else if rights.may_list {
             (Tone::Neutral.message("This key does not exist."))
         }
+        (warnings(output))
         (layers)
         h2 { "History" }
         (history)

@@ -38,9 +38,8 @@ impl Draft {
 
     /// Reads either form.
     pub(super) fn submitted(request: &Request) -> Result<Self, CommandError> {
-        // Browsers send every line break of a form as CRLF.
         let text = match (request.bytes("exact"), request.bytes("crlf")) {
-            ([], []) => request.text("value").replace("\r\n", "\n"),
+            ([], []) => request.lines("value"),
             ([], _) => request.text("value"),
             (exact, _) => BASE64_URL_SAFE
                 .decode(exact)

@@ -4,20 +4,20 @@
 
 use axum::http::StatusCode;
 use holdfast_client::{
-    Capability, Entry, Key, PutOptions, SecretPutOptions, Value, ValueKind, WriteError, secret,
+    Entry, Key, PutOptions, SecretPutOptions, Value, ValueKind, WriteError, secret,
 };
 use maud::html;
 
 use super::{draft::Draft, encryption, history};
 use crate::{
     console::{
-        pages::{Outcome, Reply},
+        pages::{Outcome, Reply, changes::proposal::propose},
         request::{Link, Request},
+        rights::{KeyRights, Way, may_not_write},
         state::Console,
-        view::{Tone, diff::diff, keys},
+        view::{Tone, diff::diff, keys, warnings},
     },
     convert::{
-        arguments::expected,
         time,
         value::{self, RawValue},
     },
@@ -25,6 +25,7 @@ use crate::{
     output::Output,
     passwords::looks_secret,
     plain_write::PlainWrite,
+    reverts,
     schemas::{Schemas, warn_about_refused},
 };
 
@@ -35,7 +36,7 @@ pub(in crate::console::pages) fn create(request: &Request) -> Reply {
 
 pub(in crate::console::pages) async fn open(console: &Console, request: &Request) -> Outcome {
     let key = request.key()?;
-    let draft = Draft::of(current(console, &key).await?.as_ref());
+    let draft = Draft::of(Target::of(console, &key).await?.current.as_ref());
     Ok(editor(console, &key, &draft, None).await)
 }
 
@@ -85,7 +86,7 @@ pub(in crate::console::pages) async fn roll_back(console: &Console, request: &Re
             "revision {to} deleted {key}; select a version with a value"
         )));
     }
-    let now = current(console, &key).await?;
+    let now = Target::of(console, &key).await?.current;
     if now.iter().chain([&old]).any(|entry| entry.lease.is_some()) {
         return Err(CommandError::usage(format!(
             "{key} has a lease, or had one at revision {to}, so it cannot be rolled back; change it in the program that writes it"
@@ -101,18 +102,37 @@ pub(in crate::console::pages) async fn roll_back(console: &Console, request: &Re
 
 pub(in crate::console::pages) async fn save(console: &Console, request: &Request) -> Outcome {
     let (key, draft) = (request.key()?, Draft::submitted(request)?);
-    let checked = async {
-        check(console, &key).await?;
-        Ok::<_, CommandError>(console.client.get(key.clone()).await?)
-    };
-    let current = match checked.await {
-        Ok(found) => found.map(|found| found.entry),
-        Err(error) => return Ok(editor(console, &key, &draft, Some(error)).await),
-    };
+    match write(console, request, &key, &draft).await {
+        Ok(Some(reply)) => Ok(reply),
+        Ok(None) => review(console, request).await,
+        Err(error) => Ok(editor(console, &key, &draft, Some(error)).await),
+    }
+}
+
+/// `None`: the key has changed since the review.
+async fn write(
+    console: &Console,
+    request: &Request,
+    key: &Key,
+    draft: &Draft,
+) -> Result<Option<Reply>, CommandError> {
+    check(console, key).await?;
+    let target = Target::of(console, key).await?;
+    if target.revision() != draft.revision {
+        return Ok(None);
+    }
     let (value, client) = (draft.value()?, &console.client);
-    let (expected, note) = (Some(expected(draft.revision)), draft.note.clone());
-    let encrypts = offers_encryption(&key, current.as_ref(), &value)
+    let encrypts = offers_encryption(key, target.current.as_ref(), &value)
         && encryption::is_chosen(request, STORE_FIELD);
+    let (expected, note) = (target.rights.expected(draft.revision), draft.note.clone());
+    if target.way == Way::Propose {
+        let (values, secrets) = if encrypts {
+            (Vec::new(), vec![(key.clone(), secret::from_value(&value))])
+        } else {
+            (vec![(key.clone(), Some(value))], Vec::new())
+        };
+        return propose(console, key, values, secrets, note).await.map(Some);
+    }
     let saved = if encrypts {
         let options = SecretPutOptions {
             expected,
@@ -135,45 +155,57 @@ pub(in crate::console::pages) async fn save(console: &Console, request: &Request
     match saved {
         Ok((page, revision)) => {
             let message = Tone::Good.message(format!("Saved at revision {revision}."));
-            Ok(Reply::Done(Link::key(page, &key), message))
+            Ok(Some(Reply::Done(Link::key(page, key), message)))
         }
-        Err(WriteError::Conflict { .. }) => review(console, request).await,
-        Err(error) => Ok(editor(console, &key, &draft, Some(error.into())).await),
+        Err(WriteError::Conflict { .. }) if target.rights.may_list => Ok(None),
+        Err(error) => Err(error.into()),
     }
 }
 
 /// Compares the draft with the current value, and makes that the one that it replaces.
 async fn difference(console: &Console, key: &Key, draft: &mut Draft) -> Outcome {
-    let current = current(console, key).await?;
+    let target = Target::of(console, key).await?;
+    let current = &target.current;
     let write = check(console, key).await?;
     let schemas = schemas(console, key).await;
     if current.is_none() && draft.kind == ValueKind::Text {
         take_expected_kind(draft, &write, schemas.kind(key))?;
     }
     let value = draft.value()?;
-    let revision = current.as_ref().map_or(0, |entry| entry.modified.get());
+    let revision = target.revision();
     let is_conflict = std::mem::replace(&mut draft.revision, revision) != revision;
     let output = Output::collecting();
     schemas.warn_about_unknown(&output, [key]);
     crate::similar_keys::warn(&output, &console.client, [key]).await;
+    reverts::warn(&output, &console.client, [key]).await;
+    if !target.rights.may_read && (current.is_some() || !target.rights.may_list) {
+        output.warn("your roles do not allow reading the value that this replaces");
+    }
     let is_offered = offers_encryption(key, current.as_ref(), &value);
     let value = if is_offered {
         Value::Sealed(Default::default())
     } else {
         value
     };
-    warn_about_refused(&output, &console.client, [(key, Some(&value))]).await;
+    if target.rights.may_read {
+        warn_about_refused(&output, &console.client, [(key, Some(&value))]).await;
+    }
     let offer = html! {
         @if is_offered {
             (Tone::Neutral.message("This looks like a secret. If you encrypt it, services need the right to reveal it."))
             (encryption::choice("Store it", STORE_FIELD))
         }
     };
+    let label = match target.way {
+        Way::Propose => "Propose",
+        Way::Save if is_conflict => "Replace their change",
+        Way::Save => "Save",
+    };
     let content = html! {
         @if is_conflict { (Tone::Bad.message(conflict(current.as_ref()))) }
-        @for warning in output.into_warnings() { (Tone::Warning.message(warning)) }
+        (warnings(output))
         (diff(current.as_ref().and_then(|entry| entry.value.as_ref()), Some(&value)))
-        (draft.confirmation(key, if is_conflict { "Replace their change" } else { "Save" }, offer))
+        (draft.confirmation(key, label, offer))
     };
     let status = if is_conflict {
         StatusCode::CONFLICT
@@ -264,18 +296,37 @@ fn status(error: Option<&CommandError>) -> StatusCode {
     error.map_or(StatusCode::OK, |_| StatusCode::UNPROCESSABLE_ENTITY)
 }
 
-/// The entry that a change would replace. Fails if the operator cannot replace it.
-async fn current(console: &Console, key: &Key) -> Result<Option<Entry>, CommandError> {
-    if !console.may(Capability::Write, key).await? {
-        return Err(CommandError::failed(format!(
-            "your roles do not allow writing {key}; ask an administrator for a role that allows it"
-        )));
+/// A key that the operator can change in the editor.
+struct Target {
+    rights: KeyRights,
+    way: Way,
+    current: Option<Entry>,
+}
+
+impl Target {
+    async fn of(console: &Console, key: &Key) -> Result<Self, CommandError> {
+        let rights = KeyRights::ask(console, key).await?;
+        let current = rights.current(console, key).await?;
+        let way = rights
+            .way(current.as_ref())
+            .ok_or_else(|| may_not_write(key))?;
+        if current.as_ref().is_some_and(Entry::is_secret) {
+            return Err(CommandError::failed(format!(
+                "{key} is a secret; replace it on its page, or with `kvctl secret put`"
+            )));
+        }
+        Ok(Self {
+            rights,
+            way,
+            current,
+        })
     }
-    match console.client.get(key.clone()).await? {
-        Some(found) if found.entry.is_secret() => Err(CommandError::failed(format!(
-            "{key} is a secret; change it with `kvctl secret put`"
-        ))),
-        found => Ok(found.map(|found| found.entry)),
+
+    /// 0 for a key that does not exist, as far as the operator can tell.
+    fn revision(&self) -> u64 {
+        self.current
+            .as_ref()
+            .map_or(0, |entry| entry.modified.get())
     }
 }
 

@@ -1,29 +1,26 @@
 //! Importing a file. The dry run makes a plan, and the confirmation applies that same plan.
 
-use std::{collections::BTreeSet, path::Path};
+use std::path::Path;
 
 use holdfast_client::{
-    Client, Key, KeyRange,
-    formats::{
-        self, Dialect, FileContent, FileFormat, ImportPlan, Parameter, SettingsFile, import_prefix,
-    },
+    Client, KeyRange,
+    formats::{Dialect, FileFormat, import_prefix},
 };
 use maud::{Markup, html};
 
 use super::encryption;
 use crate::{
     command::kv::import::{
-        self, origin,
+        draft::{Decided, Draft, Options},
         report::ChangeCounts,
-        secrets::Secrets,
-        source::{self, FileArguments},
-        undecided::{PlaintextArguments, Undecided},
+        source::{FileArguments, Source},
+        undecided::PlaintextArguments,
     },
     console::{
         pages::{Outcome, Reply},
         request::{Link, Request},
-        state::{Console, DryRun},
-        view::{Tone, field, keys, select, table},
+        state::Console,
+        view::{Tone, field, keys, select, table, warnings},
     },
     convert::text::count,
     error::CommandError,
@@ -61,55 +58,37 @@ pub(in crate::console::pages) fn form(request: &Request) -> Reply {
 pub(in crate::console::pages) async fn dry_run(console: &Console, request: &Request) -> Outcome {
     let client = &console.client;
     let prefix = import_prefix(&request.required::<String>("prefix")?);
-    let (file, mut content) = read(request, &prefix)?;
-    let output = Output::collecting();
+    let source = read(request, &prefix)?;
     check_size(client, &prefix).await?;
-    let origins =
-        import::earlier::follow(client, &file, &request.file, &mut content, &output).await?;
-    source::warn(&output, &content);
-    let patterns: Vec<String> = request
-        .text("secrets")
-        .split_whitespace()
-        .map(str::to_owned)
-        .collect();
-    let mut document = source::take_document(&mut content);
-    let mut taken = Secrets::take(&mut document, &prefix, &patterns, &output)?;
-    let undecided =
-        Undecided::find(client, &prefix, &document, &PlaintextArguments::default()).await?;
-    // No import replaces a secret with plaintext, so there is nothing to choose.
-    taken.take_named(&mut document, &prefix, &undecided.stored_secrets)?;
-    let names = BTreeSet::from_iter(&undecided.names);
-    let offered = document.entries.iter().filter(|it| names.contains(&it.key));
-    let offered: Vec<Parameter> = offered.cloned().collect();
-    let kept = taken.spare(client, &prefix, &mut document, &output).await?;
-    let mut plan = formats::compare(client, &prefix, document, false).await?;
-    plan.keep(&kept);
-    plan.set_origin(origin::change(client, &prefix, &content, &origins).await?);
-    let dry_run = DryRun {
-        prefix: prefix.clone(),
-        plan,
-        secrets: taken,
-        offered,
+    let patterns = request.text("secrets");
+    let options = Options {
+        name: &request.text("name"),
+        prefix: &prefix,
+        secret_patterns: &Vec::from_iter(patterns.split_whitespace().map(str::to_owned)),
+        plaintext: &PlaintextArguments::default(),
+        names_root: request.optional::<String>("root")?.is_some(),
+        is_sync: false,
     };
-    let (plan, secrets) = decided(&dry_run, |_| true)?;
-    import::warn(&output, client, &prefix, &plan, &secrets).await;
-    import::warn_about_refused(&output, client, &plan, &secrets).await;
-    let note = origin::note(request.text("name"), &prefix, &content);
-    let has_changes = !plan.changes().is_empty() || !secrets.is_empty();
+    let output = Output::collecting();
+    let draft = Draft::make(client, source, &options, &output).await?;
+    let import = draft.clone().decide(|_| true)?;
+    import.warn(&output, client).await;
+    import.warn_about_refused(&output, client).await;
+    let note = draft.default_note.clone();
     let content = html! {
         h2 { "Dry run" }
-        @if let Some(root) = &content.registry_root {
-            (Tone::Neutral.message(format!("{} stands for {root}.", dry_run.prefix)))
+        @if let Some(root) = &draft.root {
+            (Tone::Neutral.message(format!("{prefix} stands for {root}.")))
         }
-        @if let Some(dialect) = content.dialect {
+        @if let Some(dialect) = draft.dialect {
             (Tone::Neutral.message(format!("The file was read in the dialect {dialect}.")))
         }
         (warnings(output))
-        (changes(&plan, &secrets))
-        @if has_changes {
-            form.stack method="post" action="parameters-import" {
-                (offers(&dry_run))
-                input type="hidden" name="plan" value=(console.dry_runs.insert(dry_run));
+        (changes(&import))
+        @if import.keys() > 0 {
+            form.stack method="post" action="parameters-import" data-keep {
+                (offers(&draft))
+                input type="hidden" name="plan" value=(console.dry_runs.insert(draft));
                 div.row {
                     (field("Note for the history", "note", &note, ""))
                     button.primary { "Import" }
@@ -121,43 +100,26 @@ pub(in crate::console::pages) async fn dry_run(console: &Console, request: &Requ
 }
 
 pub(in crate::console::pages) async fn apply(console: &Console, request: &Request) -> Outcome {
-    let Some(dry_run) = console.dry_runs.take(request.required("plan")?) else {
+    let Some(draft) = console.dry_runs.take(request.required("plan")?) else {
         return Err(CommandError::failed(
             "this dry run has been used or replaced; nothing was imported, run it again",
         ));
     };
-    let (plan, secrets) = decided(&dry_run, |number| {
-        encryption::is_chosen(request, &offer_field(number))
-    })?;
-    let note = request.text("note");
-    let keys = count((plan.changes().len() + secrets.len()) as u64, "key");
-    plan.apply(&console.client, &note).await?;
-    let result = html! { (Tone::Good.message(format!("{keys} imported."))) };
+    let import = draft.decide(|number| encryption::is_chosen(request, &offer_field(number)))?;
+    (import.plan)
+        .apply(&console.client, &request.text("note"))
+        .await?;
+    let keys = count(import.keys() as u64, "key");
     Ok(Reply::Done(
-        Link::to("parameters").with("prefix", dry_run.prefix),
-        result,
+        Link::to("parameters").with("prefix", import.prefix),
+        Tone::Good.message(format!("{keys} imported.")),
     ))
 }
 
-/// The plan with the offers that `encrypts` accepts by their numbers, and all keys that it encrypts.
-fn decided(
-    dry_run: &DryRun,
-    encrypts: impl Fn(usize) -> bool,
-) -> Result<(ImportPlan, Vec<Key>), CommandError> {
-    let (mut plan, mut secrets) = (dry_run.plan.clone(), dry_run.secrets.clone());
-    for (number, parameter) in dry_run.offered.iter().enumerate() {
-        if encrypts(number) {
-            secrets.push(&dry_run.prefix, parameter)?;
-        }
-    }
-    let keys = secrets.add_to(&mut plan);
-    Ok((plan, keys))
-}
-
 fn offers(
-    DryRun {
+    Draft {
         prefix, offered, ..
-    }: &DryRun,
+    }: &Draft,
 ) -> Markup {
     html! {
         @if !offered.is_empty() {
@@ -173,7 +135,7 @@ fn offer_field(number: usize) -> String {
     format!("store-{number}")
 }
 
-fn read(request: &Request, prefix: &str) -> Result<(SettingsFile, FileContent), CommandError> {
+fn read(request: &Request, prefix: &str) -> Result<Source, CommandError> {
     let name = request.text("name");
     let arguments = FileArguments {
         format: request.optional("format")?,
@@ -189,7 +151,8 @@ fn read(request: &Request, prefix: &str) -> Result<(SettingsFile, FileContent), 
     let content = file.read(&request.file).map_err(|invalid| {
         CommandError::usage(format!("{name}: nothing was imported: {invalid}"))
     })?;
-    Ok((file, content))
+    let file = Some((file, request.file.to_vec()));
+    Ok(Source { content, file })
 }
 
 /// A dry run reads every key with the prefix.
@@ -202,7 +165,14 @@ async fn check_size(client: &Client, prefix: &str) -> Result<(), CommandError> {
     }
 }
 
-fn changes(plan: &ImportPlan, secrets: &[Key]) -> Markup {
+fn changes(
+    Decided {
+        plan,
+        secrets,
+        unchanged,
+        ..
+    }: &Decided,
+) -> Markup {
     let ChangeCounts {
         added,
         changed,
@@ -235,15 +205,11 @@ fn changes(plan: &ImportPlan, secrets: &[Key]) -> Markup {
     html! {
         p {
             "Nothing has been written yet: " (added) " to add, " (changed) " to change, " (deleted) " to delete, "
-            (secrets.len()) " to encrypt, " (plan.unchanged()) " unchanged."
+            (secrets.len()) " to encrypt, " (unchanged) " unchanged."
             @if changes.len().max(secrets.len()) > MAX_ROWS { " The first " (MAX_ROWS) " are shown." }
         }
         (table(&["Key", "Action", "Before", "After"], "The file changes nothing.", rows))
     }
-}
-
-fn warnings(output: Output) -> Markup {
-    html! { @for warning in output.into_warnings().iter().take(MAX_ROWS) { (Tone::Warning.message(warning)) } }
 }
 
 const MAX_ROWS: usize = 500;

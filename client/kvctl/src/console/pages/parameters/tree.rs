@@ -1,6 +1,8 @@
 //! One folder of the tree of keys, or the results of a search in it.
 
-use holdfast_client::{Capability, Entry, Key, KeyRange, RangeOptions, ReadError, Value};
+use holdfast_client::{
+    Capability, Entry, KeyRange, ProposedChange, RangeOptions, ReadError, Value,
+};
 use maud::{Markup, html};
 
 use crate::{
@@ -17,18 +19,15 @@ use crate::{
 
 pub(in crate::console::pages) async fn show(console: &Console, request: &Request) -> Outcome {
     let prefix = request.bytes("prefix");
-    // The prefix as one key: a rule that denies a part of the folder still permits new keys in the rest.
-    let first = Key::new(if prefix.is_empty() { b"\0" } else { prefix });
-    let may_write = match first {
-        Ok(first) => console.may(Capability::Write, &first).await?,
-        Err(_) => false,
-    };
+    let may_create = console.may_somewhere(Capability::Create, prefix).await?;
+    let proposals = [ProposedChange::PREFIX.as_bytes(), prefix].concat();
+    let may_propose = console.may_somewhere(Capability::Write, &proposals).await?;
     let ranges = console.allowed(Capability::List, prefix).await?;
     let readable = console.allowed(Capability::Read, prefix).await?;
     let values = ranges
         .iter()
         .all(|range| readable.iter().any(|one| range.is_within(one)));
-    let may_import = readable == [KeyRange::prefix(prefix)];
+    let may_import = may_create && readable == [KeyRange::prefix(prefix)];
     let listing = if !ranges.is_empty() {
         let search = request.text("search").to_lowercase();
         let batch = if search.is_empty() {
@@ -61,8 +60,8 @@ pub(in crate::console::pages) async fn show(console: &Console, request: &Request
     let content = html! {
         div.toolbar {
             (keys::breadcrumbs("parameters", prefix))
-            @if may_write {
-                @if may_import { a.button href=(request.link("parameters-import", &["prefix"])) { "Import a file" } }
+            @if may_import { a.button href=(request.link("parameters-import", &["prefix"])) { "Import a file" } }
+            @if may_create || may_propose {
                 a.button.primary href=(request.link("parameters-new", &["prefix"])) { "New setting" }
             }
         }

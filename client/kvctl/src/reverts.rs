@@ -1,0 +1,50 @@
+//! Warns of writes that revert a rollout.
+
+use std::collections::BTreeSet;
+
+use holdfast_client::{Capability, Client, Key, KeyRange, RangeOptions, ReadError};
+use holdfast_model::rollout::unstaged;
+
+use crate::output::Output;
+
+/// Says nothing about keys that the caller may not list.
+pub(crate) async fn warn<'a>(
+    output: &Output,
+    client: &Client,
+    written: impl IntoIterator<Item = &'a Key>,
+) {
+    let written = BTreeSet::from_iter(written.into_iter().map(Key::as_bytes));
+    for key in in_rollouts(client, &written).await.unwrap_or_default() {
+        output.warn(format_args!(
+            "a rollout is changing {key}; writing or deleting this key reverts the whole rollout"
+        ));
+    }
+}
+
+/// The keys that have the new value of a rollout beside them.
+async fn in_rollouts(client: &Client, keys: &BTreeSet<&[u8]>) -> Result<Vec<Key>, ReadError> {
+    let Some((first, last)) = keys.first().zip(keys.last()) else {
+        return Ok(Vec::new());
+    };
+    let common = first
+        .iter()
+        .zip(*last)
+        .take_while(|(one, other)| one == other);
+    let range = KeyRange::prefix(&first[..common.count()]);
+    let mut found = Vec::new();
+    for range in client.access().allowed(Capability::List, range).await? {
+        let options = RangeOptions {
+            keys_only: true,
+            ..RangeOptions::default()
+        };
+        let mut pages = client.pages(range, options);
+        while let Some(page) = pages.next().await? {
+            let staged = page
+                .entries
+                .iter()
+                .filter_map(|it| unstaged(it.key.as_bytes()));
+            found.extend(staged.filter(|it| keys.contains(it)).flat_map(Key::new));
+        }
+    }
+    Ok(found)
+}

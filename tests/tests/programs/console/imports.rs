@@ -1,0 +1,122 @@
+//! The console and `kvctl` have the same plan for an import, with the same warnings and refusals.
+
+use std::fs;
+
+use holdfast_client::{DestroyOptions, PutOptions};
+use holdfast_tests::operator::Operator;
+
+use super::{TIMEOUT, safe_defaults::Forms};
+
+/// The letters and digits of each message of one class. The console and `kvctl` mark commands and keys differently.
+fn messages(page: &str, class: &str) -> Vec<String> {
+    let start = format!(r#"<p class="message {class}" role="#);
+    let message = |rest: &str| {
+        let html = rest.split("</p>").next().unwrap();
+        let parts = html.split('<').map(|part| part.split_once('>').unwrap().1);
+        letters(&parts.collect::<String>())
+    };
+    page.split(&start).skip(1).map(message).collect()
+}
+
+fn letters(text: &str) -> String {
+    text.chars().filter(|it| it.is_alphanumeric()).collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_dry_run_says_the_same_in_the_console_and_in_kvctl() {
+    let forms = Forms::start().await;
+    let (client, admin) = (&forms.client, Operator::of(&forms.cluster));
+    let secrets = client.secrets();
+    secrets.put("shop/PASSWORD", "hunter2").await.unwrap();
+    let all = DestroyOptions::default();
+    secrets.destroy("shop/PASSWORD", all).await.unwrap();
+    secrets.put("shop/TOKEN", "hunter3").await.unwrap();
+    client.put("shop/Mode", "open").await.unwrap();
+    let lease = client.grant_lease(TIMEOUT * 10).await.unwrap();
+    let leased = PutOptions {
+        lease: Some(lease.id()),
+        ..PutOptions::default()
+    };
+    client.put_with("shop/HOST", "here", leased).await.unwrap();
+
+    let registry =
+        "Windows Registry Editor Version 5.00\n\n[HKEY_LOCAL_MACHINE\\Software\\Shop\\Mail]\n";
+    for (name, pattern, file, expected) in [
+        (
+            "a.env",
+            "PASSWORD",
+            "PASSWORD=hunter2\n".to_owned(),
+            "was destroyed",
+        ),
+        (
+            "b.env",
+            "TOKEN",
+            "TOKEN=\nHOST=there\nMODE=1\n".to_owned(),
+            "have a lease",
+        ),
+        (
+            "c.env",
+            "TOKN",
+            "TOKEN=hunter3\n".to_owned(),
+            "no key of the file matches",
+        ),
+        (
+            "d.reg",
+            "",
+            format!("{registry}\"Mode\"=-\n"),
+            "the file deletes keys",
+        ),
+        (
+            "e.reg",
+            "",
+            format!("{registry}\"Port\"=\"25\"\n"),
+            "they are relative to",
+        ),
+    ] {
+        let path = forms.cluster.folder().join(name);
+        fs::write(&path, &file).unwrap();
+        let mut line = format!("import {} --prefix shop --dry-run", path.display());
+        if !pattern.is_empty() {
+            line += &format!(" --secret {pattern}");
+        }
+        let said = admin.run(&line).await.stderr;
+        assert!(said.contains(expected), "{said}");
+        let url = format!("dry-run?prefix=shop&name={name}&secrets={pattern}");
+        let page = forms.send(&url, "octet-stream", &file);
+        for (class, label) in [("warning", "warning: "), ("bad", "error: ")] {
+            let printed = said.lines().filter_map(|line| line.strip_prefix(label));
+            assert_eq!(
+                messages(&page, class),
+                Vec::from_iter(printed.map(letters)),
+                "{page}"
+            );
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_equal_secret_stays_if_the_caller_may_reveal_it_without_a_reason() {
+    let forms = Forms::start().await;
+    let admin = Operator::of(&forms.cluster);
+    let path = forms.cluster.folder().join("shop.env");
+    let import = async |file: &str| {
+        fs::write(&path, file).unwrap();
+        let line = format!("import {} --prefix shop --secret *PASSWORD", path.display());
+        admin.json(&line).await["secrets"].as_array().unwrap().len()
+    };
+    admin.ok("grant remove admin revealer").await;
+    let file = "PASSWORD=hunter2\nDB_PASSWORD=4711\n";
+    assert_eq!([import(file).await, import(file).await], [2, 2]);
+
+    admin.ok("grant add admin --allow reveal:shop/").await;
+    assert_eq!(import(file).await, 0);
+    assert!(
+        admin
+            .ok("audit report")
+            .await
+            .contains("comparison by an import")
+    );
+    let page = forms.send("dry-run?prefix=shop&name=a.env", "octet-stream", file);
+    assert!(page.contains("0 to encrypt, 2 unchanged"), "{page}");
+    assert_eq!(import("PASSWORD=hunter3\nDB_PASSWORD=4711\n").await, 1);
+}
