@@ -120,21 +120,31 @@ async fn a_node_that_replaces_its_own_variant_leaves_the_secrets_of_the_cluster(
             .unwrap();
         assert!(matches!(*config.load(), Auth::Oidc { .. }));
         let other = at::<Auth>(&store, "n2").load_full();
-        assert!(matches!(
-            *other,
-            Auth::Ldap {
-                password: Some(_),
-                ..
-            }
-        ));
+        assert!(matches!(&*other, Auth::Ldap { password: Some(_), host } if host == "Ldap"));
+
+        let back = edit(&config, |it| *it = json!({"kind": "Ldap", "host": "mine"}));
+        assert_refused(
+            back.await,
+            "password: a stored secret that the form has not shown",
+        );
     }
     // The cluster has the tag, so its variant changes although the node has another text.
     let store = store_with(json!({"kind": "Ldap", "host": "all", "host@node:n1": "own"}));
     store.put_secret("password", "hunter2");
+    store.put("kind@node:n3", "Ldap");
+    store.put_secret("password@node:n3", "its own");
     let config = at::<Auth>(&store, "n1");
     edit(&config, |it| *it = json!({"kind": "Oidc", "host": "mine"}))
         .await
         .unwrap();
+    let chooser = at::<Auth>(&store, "n3").load_full();
+    assert!(matches!(
+        *chooser,
+        Auth::Ldap {
+            password: Some(_),
+            ..
+        }
+    ));
     store.put("kind", "Ldap");
     let other = at::<Auth>(&store, "n2").load_full();
     assert!(matches!(*other, Auth::Ldap { password: None, .. }));
@@ -193,8 +203,14 @@ async fn a_save_does_not_take_the_secret_that_another_node_needs() {
     }
     let store = store_with(json!({"type": "On", "type@node:n2": "On"}));
     store.put_secret("token", "hunter2");
-    store.put_secret("token@node:n2", "hunter2");
     let config = at::<Login>(&store, "n1");
-    let switched = edit(&config, |it| *it = json!({"type": "Off"}));
-    assert_refused(switched.await, "token: the node n2 has other values");
+    let switch = || edit(&config, |it| *it = json!({"type": "Off"}));
+    assert_refused(switch().await, "token: the node n2 has other values");
+
+    store.put_secret("token@node:n2", "its own");
+    switch().await.unwrap();
+    assert!(matches!(
+        *at::<Login>(&store, "n2").load(),
+        Login::On { .. }
+    ));
 }

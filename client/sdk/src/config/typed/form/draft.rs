@@ -1,5 +1,7 @@
 //! Applies the changes of a form to the keys, in memory.
 
+mod choices;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     mem,
@@ -71,8 +73,8 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// A removed entry loses all layers, and so do the removed fields of `variants` that the cluster has chosen.
-    /// Any other field loses only its highest. `variants` also has the tags with which a role or a node has chosen its own.
+    /// A removed entry loses all layers. A removed field of `variants` loses those that its variant applies to, and any other
+    /// field only its highest. `variants` also has their tags, where several layers may have one.
     pub(super) fn apply(
         mut self,
         changes: &[Change],
@@ -81,20 +83,21 @@ impl<'a> Draft<'a> {
         // Before the first change, so that their order does not matter.
         let groups = BTreeSet::from_iter(changes.iter().map(Change::group));
         let group_layers = groups.into_iter().map(|it| (it, self.layer_of_group(it)));
-        let mut group_layers = BTreeMap::from_iter(group_layers);
-        let own_variants = self.own_variants(changes, variants);
-        group_layers.extend(own_variants.clone());
+        let group_layers = BTreeMap::from_iter(group_layers);
+        let choices = self.choices(changes, variants);
         let mut reduced = BTreeMap::new();
         for change @ Change { field, value } in changes {
-            let group_layer = &group_layers[change.group()];
+            let own = choices.own_layer(field);
+            let group_layer = own.unwrap_or(&group_layers[change.group()]);
             if let Some(value) = value {
-                self.set(field, value, group_layer)?;
+                self.set(field, value, own, group_layer)?;
             } else if let Some(key) = self.start.before.stray(field) {
                 self.delete_stray(key);
-            } else if self.start.before.is_entry(field) || variants.contains(field) {
-                let own = own_variants.get(change.group());
-                let own = own.filter(|_| !self.start.before.is_entry(field));
-                self.remove(field, |layer| own.is_none_or(|own| layer == own));
+            } else if self.start.before.is_entry(field) {
+                self.remove(field, |_| true);
+                reduced.insert(change.group(), group_layer);
+            } else if own.is_some() || variants.contains(field) {
+                self.remove(field, |layer| choices.applies(field, layer));
                 reduced.insert(change.group(), group_layer);
             } else if let Some(highest) = self.highest_layer(field) {
                 self.remove(field, |layer| *layer == highest);
@@ -136,52 +139,18 @@ impl<'a> Draft<'a> {
         self.finish()
     }
 
+    /// Whether any role or node has a key for a field.
+    pub(super) fn has_override(&self, shown: &FieldPath) -> bool {
+        let fields = self.start.before.spellings(shown);
+        let mut names = fields.iter().flat_map(|field| self.keys_of(field));
+        names.any(|name| name.layer != Layer::Cluster)
+    }
+
     /// Whether several layers have a field, also those of other places.
     pub(super) fn is_layered(&self, shown: &FieldPath) -> bool {
         let fields = self.start.before.spellings(shown);
         let names = fields.iter().flat_map(|field| self.keys_of(field));
         BTreeSet::from_iter(names.map(|name| &name.layer)).len() > 1
-    }
-
-    /// The groups in which a role or a node replaces a variant that it has chosen itself, with that layer. The other layers
-    /// keep their variant, and so its keys.
-    fn own_variants<'c>(
-        &self,
-        changes: &'c [Change],
-        variants: &Fields,
-    ) -> BTreeMap<&'c FieldPath, Layer> {
-        let before = self.start.before;
-        let is_whole_content = |it: &Change| {
-            let group = before.node(it.group());
-            group.is_some_and(|group| group.content.parts().len() == 1)
-        };
-        let mut given_up = BTreeMap::<_, Vec<_>>::new();
-        for change in changes.iter().filter(|it| it.value.is_none()) {
-            if variants.contains(&change.field) || is_whole_content(change) {
-                let fields = given_up.entry(change.group()).or_default();
-                fields.push(change.field.as_slice());
-            }
-        }
-        let mut layers = BTreeMap::new();
-        for change in changes.iter().filter(|it| it.has_content()) {
-            let group = change.group();
-            if variants.contains(&change.field) {
-                layers.extend(before.layer(&change.field).map(|it| (group, it)));
-            } else if let Some(fields) = given_up.remove(group) {
-                layers.extend(self.own_layer(group, &fields).map(|it| (group, it)));
-            }
-        }
-        layers
-    }
-
-    /// The role or node that alone has chosen a variant without a tag, which consists of `fields`.
-    fn own_layer(&self, group: &FieldPath, fields: &[&FieldPath]) -> Option<Layer> {
-        let before = self.start.before;
-        let layer = before.sole_layer(group)?;
-        let mut spellings = fields.iter().flat_map(|it| before.spellings(it));
-        let is_other = |it: &Name| it.layer != layer && self.rank(it).is_some();
-        let is_shared = spellings.any(|field| self.index.within(&field).any(is_other));
-        (layer != Layer::Cluster && !is_shared).then_some(layer)
     }
 
     /// Joins the keys that together fill one secret, unless one of them must stay.
@@ -200,17 +169,21 @@ impl<'a> Draft<'a> {
         self.add(group, &value, layer)
     }
 
-    /// Writes a value to the layer that it came from, under each name that the field has there.
+    /// Writes a value to the layer that it came from, under each name that the field has there. `own` is the role or node
+    /// whose variant is replaced around it.
     fn set(
         &mut self,
         shown: &FieldPath,
         value: &Json,
+        own: Option<&Layer>,
         group_layer: &Layer,
     ) -> Result<(), SaveError> {
         let before = self.start.before;
         let is_cleared = value.is_null() && !before.is_unused(shown);
         let replaces_variant = !is_cleared && before.is_group(shown);
-        let layer = if is_cleared {
+        let layer = if own.is_some() {
+            own.cloned()
+        } else if is_cleared {
             self.highest_layer(shown)
         } else if replaces_variant {
             let parts = before
@@ -220,7 +193,7 @@ impl<'a> Draft<'a> {
             let fields = Vec::from_iter(parts.map(|part| below(shown, part)));
             let fields = fields.iter().map(Vec::as_slice);
             let used = Vec::from_iter(fields.filter(|it| before.uses(it)));
-            self.own_layer(shown, &used).or(Some(Layer::Cluster))
+            self.sole_chooser(shown, &used).or(Some(Layer::Cluster))
         } else {
             before.layer(shown)
         };

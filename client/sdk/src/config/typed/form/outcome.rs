@@ -1,6 +1,8 @@
 //! Finds the keys that result from the changes of a form. Only the type can tell which of the new values are secrets, and
 //! which variants they choose, so it first reads them as plain values.
 
+use std::collections::BTreeSet;
+
 use serde_json::Value as Json;
 
 use super::{
@@ -22,7 +24,7 @@ pub(super) fn of(
     check: &dyn Fn(&Keys) -> Result<(), SaveError>,
 ) -> Result<(Keys, Reading), SaveError> {
     let mut variants = variants::given_up(start, &changes, read);
-    variants.extend(variants::own_tags(start, &changes, &variants, read));
+    variants.extend(variants::tags(start, &changes, &variants, read));
     let plain = Draft::new(start, &SecretFields::new()).apply(&changes, &variants)?;
     let trial = read(&plain);
     if !trial.fits {
@@ -49,7 +51,7 @@ pub(super) fn of(
         (plain, trial)
     } else {
         variants.extend(switched.iter().cloned());
-        variants.extend(variants::own_tags(start, &changes, &variants, read));
+        variants.extend(variants::tags(start, &changes, &variants, read));
         changes.extend((switched.into_iter()).map(|field| Change { field, value: None }));
         let draft = Draft::new(start, &secrets).apply(&changes, &variants)?;
         let after = read(&draft);
@@ -58,6 +60,7 @@ pub(super) fn of(
     if after.fits {
         start.kept.moves().check_arrived(&after)?;
         arrival::check(start, &changes, &after)?;
+        check_inherited(start.before, &after, settings, &written)?;
     }
     check(&draft)?;
     Ok((draft, after))
@@ -85,6 +88,25 @@ fn add_new_secrets(
     }
 }
 
+/// New values must not be joined by a secret of a lower layer that the form has not shown.
+fn check_inherited(
+    before: &Reading,
+    after: &Reading,
+    settings: &Json,
+    written: &Fields,
+) -> Result<(), SaveError> {
+    let groups = BTreeSet::from_iter(written.iter().map(|it| &it[..it.len() - 1]));
+    for field in after.secret_fields() {
+        let is_new = before.fits && !before.uses(&field) && after.layer(&field).is_some();
+        let in_form = field.iter().try_fold(settings, |json, name| json.get(name));
+        let is_written = is_within(&field, written) || in_form.is_some();
+        if is_new && !is_written && groups.contains(&field[..field.len() - 1]) {
+            return Err(SaveError::at(&field, INHERITED));
+        }
+    }
+    Ok(())
+}
+
 /// Whether a field is one of these, or lies below one.
 fn is_within(field: &FieldPath, fields: &Fields) -> bool {
     (1..=field.len()).any(|depth| fields.contains(&field[..depth]))
@@ -92,3 +114,5 @@ fn is_within(field: &FieldPath, fields: &Fields) -> bool {
 
 const COMES_BACK: &str =
     "it cannot be removed, because the defaults would bring it back; change its value instead";
+const INHERITED: &str =
+    "a stored secret that the form has not shown would apply here; enter a value for this field";

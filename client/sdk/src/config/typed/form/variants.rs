@@ -13,7 +13,7 @@ use super::{
     draft::{Draft, Start},
     reading::Reading,
 };
-use crate::{Layer, config::typed::keys::Keys};
+use crate::config::typed::keys::Keys;
 
 /// The left-out fields that belong to an earlier variant. Where that makes no difference, it does not find out.
 pub(super) fn given_up(
@@ -42,13 +42,16 @@ pub(super) fn given_up(
     variants.cloned().collect()
 }
 
-/// The changed tags with which a role or a node has chosen one of these `variants`.
-pub(super) fn own_tags(
+/// The changed tags of these `variants`, as far as some role or node has such a tag.
+pub(super) fn tags(
     start: Start<'_>,
     changes: &[Change],
     variants: &Fields,
     read: &dyn Fn(&Keys) -> Reading,
 ) -> Fields {
+    if variants.is_empty() {
+        return Fields::new();
+    }
     let is_tag = |change: &&Change| {
         let siblings = variants
             .iter()
@@ -64,17 +67,16 @@ pub(super) fn own_tags(
         let alone = read(&keys);
         !alone.fits || siblings.iter().any(|it| !alone.uses(it))
     };
-    let tags = own_texts(start, changes).filter(is_tag);
+    let texts = overridden_texts(&Draft::new(start, &SecretFields::new()), changes);
+    let tags = texts.into_iter().filter(is_tag);
     tags.map(|it| it.field.clone()).collect()
 }
 
-/// The changes of texts that a role or a node has set.
-fn own_texts<'c>(start: Start<'c>, changes: &'c [Change]) -> impl Iterator<Item = &'c Change> {
-    changes.iter().filter(move |change| {
-        let layer = start.before.layer(&change.field);
-        change.value.as_ref().is_some_and(Json::is_string)
-            && layer.is_some_and(|it| it != Layer::Cluster)
-    })
+/// The changes of texts that some role or node has set.
+fn overridden_texts<'c>(stored: &Draft<'_>, changes: &'c [Change]) -> Vec<&'c Change> {
+    let is_text = |it: &&Change| it.value.as_ref().is_some_and(Json::is_string);
+    let texts = changes.iter().filter(is_text);
+    texts.filter(|it| stored.has_override(&it.field)).collect()
 }
 
 struct Trials<'a> {
@@ -133,7 +135,11 @@ fn undecided(start: Start<'_>, changes: &[Change]) -> Fields {
     let stored = Draft::new(start, &SecretFields::new());
     let layered = left_out.iter().filter(|it| stored.is_layered(&it.field));
     let mut groups = BTreeSet::from_iter(layered.map(|it| it.group()));
-    groups.extend(own_texts(start, changes).map(Change::group));
+    groups.extend(
+        overridden_texts(&stored, changes)
+            .into_iter()
+            .map(Change::group),
+    );
     let undecided = left_out.iter().filter(|it| groups.contains(it.group()));
     undecided.map(|it| it.field.clone()).collect()
 }
