@@ -104,7 +104,9 @@ function update(old, fresh) {
 async function fetchAgain() {
   const url = new URL(location.href);
   url.searchParams.set("refresh", "yes");
-  return parse(await request(url.href, { signal: AbortSignal.timeout(MAX_REFRESH_MS) }));
+  const deadline = new AbortController();
+  setTimeout(() => deadline.abort(), MAX_REFRESH_MS);
+  return parse(await request(url.href, { signal: deadline.signal }));
 }
 
 async function refresh() {
