@@ -90,7 +90,7 @@ async fn a_dry_run_offers_each_password_with_encryption_chosen() {
 
     let again = dry_run();
     assert!(
-        again.contains("1 to encrypt") && !again.contains(CHOSEN),
+        again.contains("3 unchanged") && !again.contains(CHOSEN),
         "{again}"
     );
 }
