@@ -40,11 +40,11 @@ async fn a_setting_with_an_alias_is_saved_to_the_key_that_is_stored() {
     let config = config.open().await.unwrap();
     expect(&config, 30, "old");
 
-    // The form has the name of the default, or else of the key. Older instances still find their keys after the save.
+    // The form has the own names. Older instances still find their keys after the save.
     let mut form = config.form().await.unwrap();
     assert_eq!(form.settings["timeout_seconds"], 30);
     form.settings["timeout_seconds"] = json!(40);
-    form.settings["password"] = json!("new");
+    form.settings["mail_password"] = json!("new");
     config.save(&form, "").await.unwrap();
     expect(&config, 40, "new");
     assert_eq!(client.get_as("app/timeout").await.unwrap(), Some(40));
