@@ -90,6 +90,9 @@ struct Sent {
     /// The description of a move. Its finding lasts for an hour, and another move in that time is news.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     event: Option<String>,
+    /// The time of its delivery, if that was late.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    late_at_ms: Option<u64>,
 }
 
 /// The changes, or the reminders, that were due at one check.
@@ -245,6 +248,7 @@ impl Sent {
             sent_at_ms,
             version,
             event: is_move.then(|| alert.description.clone()),
+            late_at_ms: None,
         }
     }
 

@@ -29,6 +29,9 @@ pub(super) struct Alert {
     pub(super) since_ms: u64,
     /// Also set for the beginning of a finding, if that is sent only after its end.
     pub(super) ended_ms: Option<u64>,
+    /// When the receiver has got the previous alert of this finding, if that was late.
+    #[serde(skip)]
+    pub(super) heard_late_at_ms: Option<u64>,
     pub(super) description: String,
     /// Empty if there is nothing to do.
     pub(super) solution: String,
@@ -64,6 +67,7 @@ impl Notification {
             subject: context.name.to_string(),
             since_ms: context.replica.now_ms(),
             ended_ms: None,
+            heard_late_at_ms: None,
             description: format!(
                 "{}: this is a test; alerts from this node arrive",
                 context.name
@@ -156,6 +160,7 @@ impl From<&Finding> for Alert {
             subject: finding.subject.clone(),
             since_ms: finding.since_ms,
             ended_ms: None,
+            heard_late_at_ms: None,
             description: finding.description.clone(),
             solution: finding.solution.clone(),
         }

@@ -36,16 +36,16 @@ class Web(BaseHTTPRequestHandler):
 
 
 class Mail:
-    has_deferred = False
+    def __init__(self) -> None:
+        self.delays = ["450 try again later", "550 5.7.1 relaying denied"]
 
     async def handle_RCPT(self, _server: SMTP, session: Session, envelope: Envelope, address: str, _options: list[str]) -> str:
         if address.startswith("gone@"):
             return "550 no such mailbox"
         if "." not in (session.host_name or ""):
             return "504 the greeting has no full domain name"
-        if address.startswith("busy@") and not self.has_deferred:
-            self.has_deferred = True
-            return "450 try again later"
+        if address.startswith("busy@") and self.delays:
+            return self.delays.pop()
         envelope.rcpt_tos.append(address)
         return "250 OK"
 

@@ -16,7 +16,7 @@ use lettre::{
         client::{AsyncSmtpConnection, CertificateStore, TlsParameters},
         commands::{Data, Mail, Rcpt},
         extension::{ClientId, MailBodyParameter, MailParameter},
-        response::{Code, Severity},
+        response::Code,
     },
 };
 use rustls::client::danger::ServerCertVerifier as _;
@@ -25,6 +25,27 @@ use tokio::net::UdpSocket;
 
 use super::{Undelivered, formats, proxy::host, trust::Trusted};
 use crate::features::alerts::notification::Notification;
+
+/// Why a server has not taken a mailbox.
+enum Refusal {
+    /// For good.
+    OfMailbox(Code),
+    /// For now, or only from this node.
+    Other(Code),
+}
+
+impl Refusal {
+    /// Servers also answer a mailbox with their complaints about the sender, such as a missing login or right to relay.
+    fn of(error: smtp::Error) -> Result<Self, smtp::Error> {
+        let text = error.to_string().to_lowercase();
+        let code = error.status().ok_or(error)?;
+        let is_about_sender = text.contains("5.7.") || text.contains("relay not permitted");
+        Ok(match u16::from(code) {
+            550..=553 if !is_about_sender => Self::OfMailbox(code),
+            _ => Self::Other(code),
+        })
+    }
+}
 
 /// Sends one message to those of `mailboxes` that the server accepts.
 pub(super) async fn send(
@@ -45,11 +66,11 @@ pub(super) async fn send(
     for (mailbox, answer) in mailboxes.iter().zip(answers) {
         match answer {
             Ok(()) => result.accepted.push(mailbox.clone()),
-            Err(code) if code.severity == Severity::PermanentNegativeCompletion => {
+            Err(Refusal::OfMailbox(code)) => {
                 problems.push(format!("refused {mailbox} ({code})"));
                 result.refused.push(mailbox.clone());
             }
-            Err(code) => problems.push(format!("deferred {mailbox} ({code})")),
+            Err(Refusal::Other(code)) => problems.push(format!("deferred {mailbox} ({code})")),
         }
     }
     if problems.is_empty() {
@@ -139,7 +160,7 @@ async fn transfer(
     connection: &mut AsyncSmtpConnection,
     message: &Message,
     addresses: &[Address],
-) -> Result<Vec<Result<(), Code>>, smtp::Error> {
+) -> Result<Vec<Result<(), Refusal>>, smtp::Error> {
     let (envelope, text) = (message.envelope(), message.formatted());
     let mut options = Vec::new();
     let mut all = envelope.to().iter().chain(envelope.from());
@@ -157,7 +178,7 @@ async fn transfer(
         answers.push(
             match connection.command(Rcpt::new(to.clone(), Vec::new())).await {
                 Ok(_) => Ok(()),
-                Err(error) => Err(error.status().ok_or(error)?),
+                Err(error) => Err(Refusal::of(error)?),
             },
         );
     }

@@ -57,10 +57,11 @@ fn alertmanager(notification: &Notification) -> Json {
             Change::Began | Change::Continues => None,
         };
         if let Some(severity) = ended {
-            // It would tell nobody of an alert that has already ended when it arrives.
+            // It would tell nobody of a late alert that ends before its group is due.
+            let earliest_ms = alert.heard_late_at_ms.map_or(0, |it| it + LATE_ALERT_MS);
             (entries.entry((alert.finding(), severity)))
                 .and_modify(|(_, ends_ms)| *ends_ms = now_ms + LATE_ALERT_MS)
-                .or_insert((alert, now_ms));
+                .or_insert((alert, earliest_ms.clamp(now_ms, now_ms + LATE_ALERT_MS)));
         }
         if alert.is_firing() {
             entries.insert((alert.finding(), alert.severity), (alert, lasting_ms));
@@ -130,7 +131,7 @@ fn teams(notification: &Notification) -> Json {
 
 /// Slack and Teams refuse long messages.
 const MAX_IN_CHAT: usize = 10;
-/// How long an alert fires that has already ended. By default, Alertmanager looks at a group every five minutes.
+/// How long a late alert fires at least. By default, Alertmanager looks at a group every five minutes.
 const LATE_ALERT_MS: u64 = 6 * 60 * 1_000;
 
 #[cfg(test)]
@@ -197,6 +198,16 @@ mod tests {
         assert_eq!(entries[0]["labels"]["severity"], "warning");
         assert_eq!(entries[0]["endsAt"], "1970-01-01T00:01:00Z");
         assert_eq!(entries[1]["endsAt"], "1970-01-01T00:04:00Z");
+    }
+
+    #[test]
+    fn an_end_soon_after_a_late_alert_leaves_it_firing_in_alertmanager() {
+        let mut notification = notification(Change::Resolved, 1);
+        notification.alerts[0].heard_late_at_ms = Some(50_000);
+        assert_eq!(
+            alertmanager(&notification)[0]["endsAt"],
+            "1970-01-01T00:06:50Z"
+        );
     }
 
     #[test]

@@ -125,7 +125,9 @@ impl Ledger {
             if alert.change == Change::Resolved {
                 ends.insert(alert.finding(), alert.ended_ms);
             }
+            let heard = (self.firing.iter()).find(|it| it.finding() == alert.finding());
             alerts.push(Alert {
+                heard_late_at_ms: heard.and_then(|it| it.late_at_ms),
                 ended_ms: ends.get(&alert.finding()).copied().flatten(),
                 ..alert.clone()
             });
@@ -140,19 +142,20 @@ impl Ledger {
         for message in &mut self.owed {
             if attempt.messages.contains(&message.id) {
                 if message.reached.is_empty() {
-                    told.extend(message.alerts.iter().cloned());
+                    let is_late = now_ms >= message.at_ms + FIRST_RETRY_MS;
+                    told.extend(message.alerts.iter().map(|it| (it.clone(), is_late)));
                 }
                 message.reached.extend(recipients.iter().cloned());
             }
         }
-        for alert in told {
-            self.tell(&alert, now_ms);
+        for (alert, is_late) in told {
+            self.tell(&alert, is_late, now_ms);
         }
         self.keep_newest();
         self.settle(now_ms, |it| it.has_reached(&attempt.all_recipients));
     }
 
-    fn tell(&mut self, alert: &Alert, now_ms: u64) {
+    fn tell(&mut self, alert: &Alert, is_late: bool, now_ms: u64) {
         let is_same = |sent: &Sent| sent.finding() == alert.finding();
         if alert.change == Change::Continues {
             for sent in self.firing.iter_mut().filter(|it| is_same(it)) {
@@ -162,7 +165,10 @@ impl Ledger {
         }
         self.firing.retain(|it| !is_same(it));
         self.resolved.retain(|it| !is_same(it));
-        let sent = Sent::of(alert, now_ms, self.version);
+        let sent = Sent {
+            late_at_ms: is_late.then_some(now_ms),
+            ..Sent::of(alert, now_ms, self.version)
+        };
         if alert.is_firing() {
             self.firing.push(sent);
         } else {

@@ -173,6 +173,7 @@ impl Sent {
             subject: self.subject.clone(),
             since_ms: self.since_ms,
             ended_ms: None,
+            heard_late_at_ms: None,
             description: format!("{}: {} {state}", shown_subject(&self.subject), self.id),
             solution: String::new(),
         }

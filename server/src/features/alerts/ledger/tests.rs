@@ -252,6 +252,22 @@ fn only_a_new_address_hears_of_the_present_findings_again() {
 }
 
 #[test]
+fn an_end_says_whether_the_beginning_was_late() {
+    for is_late in [false, true] {
+        let mut receiver = Receiver {
+            is_broken: is_late,
+            ..Receiver::default()
+        };
+        receiver.rule.after = Duration::ZERO;
+        receiver.at(100, &[SLOW]);
+        receiver.is_broken = false;
+        receiver.at(200, &[SLOW]);
+        let end = receiver.check(203, &[]);
+        assert_eq!(end[0].heard_late_at_ms, is_late.then_some(200_000));
+    }
+}
+
+#[test]
 fn a_full_ledger_still_takes_a_critical_finding() {
     let mut receiver = Receiver {
         is_broken: true,
