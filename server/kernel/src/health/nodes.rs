@@ -261,7 +261,7 @@ fn reported(name: &str, row: &v1::MemberStatus) -> Vec<Finding> {
         "backup-failed",
         Warning,
         &row.backup_problem,
-        format!("kvctl backup create --node {name}"),
+        format!("kvctl backup create --node {name} && kvctl backup drill"),
     );
     if !row.keyring_problem.is_empty() {
         let problem = format!("it cannot open the keyring: {}", row.keyring_problem);
