@@ -16,8 +16,10 @@ async fn a_secret_is_written_and_replaced_and_its_destroyed_versions_are_marked(
     browser.open("secrets?prefix=shop/");
     browser.follow("New secret");
     browser.wait("document.activeElement.name == 'key'");
-    browser.press("password");
     browser.fill("secret", "hunter2\n");
+    browser.click("Save");
+    browser.expect("#write", "shop/ is a folder");
+    browser.fill("key", "shop/password");
     browser.check_layout("new-secret");
     browser.follow("Save");
     assert_eq!(stored().await, "hunter2");
@@ -78,6 +80,7 @@ async fn a_mistake_keeps_the_form_and_a_download_has_the_typed_filter() {
     browser.follow("Grant");
     browser.expect(".warning", "there is no identity client/anne");
     browser.expect("tr:has(.warning)", "client/anne");
+    assert_eq!(browser.count("tr:has(.warning)"), 1);
     browser.fill("capability", "admin:audit");
     browser.fill("key", "shop/");
     browser.follow("Check");

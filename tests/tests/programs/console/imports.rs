@@ -119,4 +119,7 @@ async fn an_equal_secret_stays_if_the_caller_may_reveal_it_without_a_reason() {
     let page = forms.send("dry-run?prefix=shop&name=a.env", "octet-stream", file);
     assert!(page.contains("0 to encrypt, 2 unchanged"), "{page}");
     assert_eq!(import("PASSWORD=hunter3\nDB_PASSWORD=4711\n").await, 1);
+    let secrets = forms.client.secrets();
+    secrets.put("shop/PASSWORD", "untyped").await.unwrap();
+    assert_eq!(import("PASSWORD=untyped\n").await, 0);
 }

@@ -132,9 +132,13 @@ pub(crate) async fn warn_unless_known(output: &Output, client: &Client, identity
 
 pub(crate) async fn known_identities(client: &Client) -> Result<BTreeSet<String>, ReadError> {
     let issued = client.access().identities().await?.into_iter();
-    let built_in = BUILT_IN.iter().map(|(identity, _)| (*identity).to_owned());
+    let built_in = BUILT_IN.iter().map(|(identity, _)| *identity);
+    let built_in = built_in.chain([FOUNDER]).map(str::to_owned);
     Ok(issued.map(|it| it.identity).chain(built_in).collect())
 }
+
+/// Gets its certificate before the cluster can record one.
+const FOUNDER: &str = "client/admin";
 
 /// Identities that exist in each new cluster and have no certificate.
 const BUILT_IN: &[(&str, &str)] = &[

@@ -197,8 +197,10 @@ async fn is_stored(client: &Client, key: &Key, secret: &Secret) -> Result<bool, 
         .reveal_with(key.clone(), options)
         .await?
         .secret;
-    let stored = secret::to_value(&stored).unwrap_or_else(|| stored.expose().clone().into());
-    Ok(secret::to_value(secret) == Some(stored))
+    Ok(match secret::to_value(&stored) {
+        Some(stored) => secret::to_value(secret) == Some(stored),
+        None => stored.expose() == secret.expose(),
+    })
 }
 
 /// Dates become text, because templates would show their markers.

@@ -13,7 +13,8 @@ use crate::{
     },
     error::CommandError,
     output::Output,
-    similar_keys,
+    plain_write::PlainWrite,
+    reverts, similar_keys,
 };
 
 pub(in crate::console::pages) fn create(request: &Request) -> Reply {
@@ -43,10 +44,17 @@ pub(in crate::console::pages) async fn save(console: &Console, request: &Request
     let (key, secret, note) = (request.key()?, secret(request)?, request.text("note"));
     let rights = KeyRights::ask(console, &key).await?;
     let current = rights.current(console, &key).await?;
+    PlainWrite::check(&console.client, &key).await?;
+    if current.is_none() && key.as_bytes().ends_with(b"/") {
+        return Err(CommandError::usage(format!(
+            "{key} is a folder; nothing was saved, add the name of the secret"
+        )));
+    }
     let way = rights.way(current.as_ref());
     if way.ok_or_else(|| may_not_write(&key))? == Way::Propose {
         return propose(console, &key, Vec::new(), vec![(key.clone(), secret)], note).await;
     }
+    check_no_rollout(console, &key).await?;
     let options = SecretPutOptions {
         expected: rights.expected(request.required("replaces")?),
         note,
@@ -66,6 +74,18 @@ pub(in crate::console::pages) async fn save(console: &Console, request: &Request
     let saved = Tone::Good.message(format!("Saved at revision {revision}."));
     let result = html! { (saved) (warnings(output)) };
     Ok(Reply::Done(Link::key("secrets-key", &key), result))
+}
+
+/// This form has no review that could warn.
+async fn check_no_rollout(console: &Console, key: &Key) -> Result<(), CommandError> {
+    let output = Output::collecting();
+    reverts::warn(&output, &console.client, [key]).await;
+    match output.into_warnings().first() {
+        Some(warning) => Err(CommandError::failed(format!(
+            "{warning}; nothing was saved, wait for its end or revert it on the page Changes"
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// A single line loses the line break that was pasted with it.
