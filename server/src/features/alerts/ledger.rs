@@ -121,7 +121,7 @@ impl Ledger {
         if check.duty == Duty::Sender {
             self.note_due(check, waits);
         }
-        let attempt = self.next_attempt(check)?;
+        let attempt = self.next_attempt(check, waits)?;
         self.advance(check.now_ms);
         self.claimed_until_ms = check.now_ms + claim.as_millis() as u64;
         Some(attempt)

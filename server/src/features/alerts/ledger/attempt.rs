@@ -10,7 +10,7 @@ use std::{
 use holdfast_proto::NodeId;
 use serde::{Deserialize, Serialize};
 
-use super::{Check, Duty, Ledger, Message, MessageId, Sent, Silence};
+use super::{Check, Duty, Ledger, Message, MessageId, Sent, Silence, Waits};
 use crate::features::alerts::{
     delivery::Undelivered,
     notification::{Alert, Change},
@@ -42,7 +42,7 @@ pub(in crate::features::alerts) struct Failure {
 }
 
 impl Ledger {
-    pub(super) fn next_attempt(&self, check: &Check<'_>) -> Option<Attempt> {
+    pub(super) fn next_attempt(&self, check: &Check<'_>, waits: &Waits) -> Option<Attempt> {
         let may_send = match check.duty {
             Duty::Sender => true,
             Duty::Substitute => self.failure.is_some(),
@@ -64,7 +64,7 @@ impl Ledger {
         let ready = Vec::from_iter(check.recipients.iter().filter(|it| !is_paused(it)));
         let mut owed = ready.iter().map(|recipient| owed_to(recipient));
         let messages = owed.find(|messages| !messages.is_empty())?;
-        let alerts = self.alerts_of(&messages);
+        let alerts = self.alerts_of(&messages, check, waits);
         let recipients = ready.into_iter().filter(|it| owed_to(it) == messages);
         (!alerts.is_empty()).then(|| Attempt {
             recipients: recipients.cloned().collect(),
@@ -112,11 +112,15 @@ impl Ledger {
     }
 
     /// Leaves out the reminders of findings with other news, and tells each late alert when its finding has ended.
-    fn alerts_of(&self, messages: &[&Message]) -> Vec<Alert> {
+    fn alerts_of(&self, messages: &[&Message], check: &Check<'_>, waits: &Waits) -> Vec<Alert> {
         let all = || messages.iter().flat_map(|message| &message.alerts);
         let changed = all().filter(|alert| alert.change != Change::Continues);
         let changed = BTreeSet::from_iter(changed.map(Alert::finding));
-        let mut ends = BTreeMap::new();
+        // A substitute may deliver before the sender has noted an end.
+        let announced = self.announced();
+        let ends = announced.iter().filter(|(it, _)| changed.contains(it));
+        let ends = ends.map(|(finding, sent)| (*finding, waits.ended_at_ms(check, sent)));
+        let mut ends = BTreeMap::from_iter(ends);
         let mut alerts = Vec::new();
         for alert in all().rev().filter(|alert| self.is_current(alert)) {
             if alert.change == Change::Continues && changed.contains(&alert.finding()) {

@@ -8,6 +8,7 @@ struct Receiver {
     waits: Waits,
     is_broken: bool,
     is_silenced: bool,
+    is_substitute: bool,
     retry_after: Option<Duration>,
     sender: u64,
     description: &'static str,
@@ -28,7 +29,11 @@ impl Receiver {
     fn check(&mut self, second: u64, findings: &[Finding]) -> Vec<Alert> {
         let check = Check {
             node: NodeId(self.sender),
-            duty: Duty::Sender,
+            duty: if self.is_substitute {
+                Duty::Substitute
+            } else {
+                Duty::Sender
+            },
             now_ms: second * 1_000,
             findings,
             rule: &self.rule,
@@ -265,6 +270,20 @@ fn an_end_says_whether_the_beginning_was_late() {
         let end = receiver.check(203, &[]);
         assert_eq!(end[0].heard_late_at_ms, is_late.then_some(200_000));
     }
+}
+
+#[test]
+fn a_substitute_tells_of_an_end_that_the_sender_has_not_noted() {
+    let mut receiver = Receiver {
+        is_broken: true,
+        ..Receiver::default()
+    };
+    receiver.rule.after = Duration::ZERO;
+    receiver.at(100, &[SLOW]);
+    (receiver.is_broken, receiver.is_substitute) = (false, true);
+    let alerts = receiver.check(200, &[]);
+    assert_eq!(alerts[0].change, Change::Began);
+    assert_eq!(alerts[0].ended_ms, Some(200_000));
 }
 
 #[test]
