@@ -155,6 +155,7 @@ async fn one_prefix_of_a_backup_returns_as_a_normal_change() {
     assert_eq!(synced["changed"], 1, "{synced}");
     assert_eq!(value(&client, "shop/added").await, None);
 
+    kvctl(&context, &destroy).await.success();
     let file = cluster.folder().join("old.json");
     fs::write(&file, r#"{"secret": "hunter2"}"#).unwrap();
     let import = ["import", text(&file), "--prefix=shop", "--secret=secret"];
