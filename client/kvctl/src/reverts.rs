@@ -7,18 +7,20 @@ use holdfast_model::rollout::unstaged;
 
 use crate::output::Output;
 
-/// Says nothing about keys that the caller may not list.
+/// Returns whether it has warned. Says nothing about keys that the caller may not list.
 pub(crate) async fn warn<'a>(
     output: &Output,
     client: &Client,
     written: impl IntoIterator<Item = &'a Key>,
-) {
+) -> bool {
     let written = BTreeSet::from_iter(written.into_iter().map(Key::as_bytes));
-    for key in in_rollouts(client, &written).await.unwrap_or_default() {
+    let staged = in_rollouts(client, &written).await.unwrap_or_default();
+    for key in &staged {
         output.warn(format_args!(
             "a rollout is changing {key}; writing or deleting this key reverts the whole rollout"
         ));
     }
+    !staged.is_empty()
 }
 
 /// The keys that have the new value of a rollout beside them.

@@ -682,6 +682,19 @@ pub struct Version {
     pub withdrawn: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DestroyedRequest {
+    #[prost(message, optional, tag = "1")]
+    pub range: ::core::option::Option<KeyRange>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DestroyedResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<Header>,
+    /// in their order
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DiffRequest {
     #[prost(message, optional, tag = "1")]
     pub range: ::core::option::Option<KeyRange>,
@@ -1069,6 +1082,28 @@ pub mod kv_client {
             req.extensions_mut().insert(GrpcMethod::new("holdfast.v1.Kv", "History"));
             self.inner.unary(req, path, codec).await
         }
+        /// The keys of a range whose history has a destroyed secret. Leaves out those that the caller may not read.
+        pub async fn destroyed(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DestroyedRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DestroyedResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/holdfast.v1.Kv/Destroyed");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("holdfast.v1.Kv", "Destroyed"));
+            self.inner.unary(req, path, codec).await
+        }
         /// The differences between two revisions of a range.
         pub async fn diff(
             &mut self,
@@ -1240,6 +1275,14 @@ pub mod kv_server {
             &self,
             request: tonic::Request<super::HistoryRequest>,
         ) -> std::result::Result<tonic::Response<super::HistoryResponse>, tonic::Status>;
+        /// The keys of a range whose history has a destroyed secret. Leaves out those that the caller may not read.
+        async fn destroyed(
+            &self,
+            request: tonic::Request<super::DestroyedRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DestroyedResponse>,
+            tonic::Status,
+        >;
         /// The differences between two revisions of a range.
         async fn diff(
             &self,
@@ -1554,6 +1597,49 @@ pub mod kv_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = HistorySvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.Kv/Destroyed" => {
+                    #[allow(non_camel_case_types)]
+                    struct DestroyedSvc<T: Kv>(pub Arc<T>);
+                    impl<T: Kv> tonic::server::UnaryService<super::DestroyedRequest>
+                    for DestroyedSvc<T> {
+                        type Response = super::DestroyedResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DestroyedRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Kv>::destroyed(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DestroyedSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -173,6 +173,15 @@ impl Kv for KvService {
         Ok(Response::new(response))
     }
 
+    async fn destroyed(
+        &self,
+        request: Request<v1::DestroyedRequest>,
+    ) -> Result<Response<v1::DestroyedResponse>, Status> {
+        let (request, caller, deadline) = unpack(request);
+        let response = history::destroyed(&self.context, request, &caller, deadline).await?;
+        Ok(Response::new(response))
+    }
+
     async fn diff(
         &self,
         request: Request<v1::DiffRequest>,

@@ -1,6 +1,7 @@
 //! What the requests of one person share. A served console has one of these for each session.
 
 use std::{
+    collections::BTreeSet,
     sync::Arc,
     time::{Duration, Instant, SystemTime},
 };
@@ -16,6 +17,13 @@ use super::{
 };
 use crate::{command::kv::import::draft::Draft, error::CommandError};
 
+/// An import that waits for its confirmation.
+pub(super) struct DryRun {
+    pub(super) draft: Draft,
+    /// The warnings about the store that the operator has seen.
+    pub(super) warned: BTreeSet<String>,
+}
+
 pub(super) struct Console {
     pub(super) client: Client,
     pub(super) monitor: Mutex<Monitor>,
@@ -23,7 +31,7 @@ pub(super) struct Console {
     /// Results of actions, for the page that follows the redirect.
     pub(super) results: Pending<Markup>,
     /// Imports that the operator has seen and may confirm.
-    pub(super) dry_runs: Pending<Draft>,
+    pub(super) dry_runs: Pending<DryRun>,
     /// `None` in a console on loopback.
     pub(super) session_end: Option<SystemTime>,
     operator_asked: Mutex<Instant>,

@@ -206,17 +206,15 @@ impl Client {
         }
     }
 
-    /// Whether the history of a secret has a destroyed version.
+    /// The readable keys of a range whose history has a destroyed secret.
     #[doc(hidden)]
-    pub async fn has_destroyed_version(&self, key: &Key) -> Result<bool, ReadError> {
-        let request = v1::HistoryRequest {
-            key: key.to_bytes(),
-            values: true,
-            ..v1::HistoryRequest::default()
+    pub async fn destroyed_secrets(&self, range: KeyRange) -> Result<Vec<Key>, ReadError> {
+        let request = v1::DestroyedRequest {
+            range: Some(range.into()),
         };
-        let rpc = async |attempt: Attempt, request| attempt.kv().history(request).await;
-        let response = self.send_read(&request, rpc).await?;
-        Ok(response.message.versions.iter().any(|it| it.withdrawn))
+        let rpc = async |attempt: Attempt, request| attempt.kv().destroyed(request).await;
+        let keys = self.send_read(&request, rpc).await?.message.keys;
+        Ok(keys.into_iter().flat_map(Key::new).collect())
     }
 
     /// Returns the keys of a range that differ between two revisions. If `to` is `None`, the second

@@ -30,6 +30,7 @@ impl_has_header!(
     DeleteResponse,
     TransactResponse,
     HistoryResponse,
+    DestroyedResponse,
     DiffResponse,
     RollbackResponse,
     ApproveResponse,

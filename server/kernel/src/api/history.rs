@@ -1,4 +1,4 @@
-//! Versions of a key, and differences between two revisions.
+//! Versions of a key, destroyed secrets, and differences between two revisions.
 
 use std::{sync::Arc, time::Instant};
 
@@ -96,6 +96,27 @@ fn versions(
         });
     }
     Ok(answer)
+}
+
+/// `Kv.Destroyed`.
+pub async fn destroyed(
+    context: &Arc<NodeContext>,
+    request: v1::DestroyedRequest,
+    caller: &Caller,
+    deadline: Instant,
+) -> Result<v1::DestroyedResponse, Status> {
+    let range = convert::range(request.range)?;
+    context.barrier(deadline).await?;
+    let state = context.replica.store().view();
+    let permit = caller.permit(&state);
+    let versions = on_blocking_thread(move || Ok(state.destroyed_secrets_in(&range))).await?;
+    let mut keys = Vec::from_iter(versions.into_iter().map(|version| version.key));
+    keys.dedup();
+    keys.retain(|key| permit.read(&KeyRange::single(key)).is_ok());
+    Ok(v1::DestroyedResponse {
+        header: context.header_now(),
+        keys: keys.iter().map(Key::to_bytes).collect(),
+    })
 }
 
 /// `Kv.Diff`.

@@ -213,6 +213,9 @@ pub(crate) const KV_DELETE: Describe = describe!(v1::DeleteRequest, |entry, it| 
 pub(crate) const KV_HISTORY: Describe =
     describe!(v1::HistoryRequest, |entry, it| { entry.target(it.key) });
 
+pub(crate) const KV_DESTROYED: Describe = describe!(v1::DestroyedRequest, |entry, it| entry
+    .target(start(it.range)));
+
 pub(crate) const KV_DIFF: Describe =
     describe!(v1::DiffRequest, |entry, it| entry.target(start(it.range)));
 

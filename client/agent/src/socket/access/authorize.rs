@@ -70,6 +70,11 @@ pub(super) fn history(grants: &Grants, message: &Bytes) -> Result<(), Denial> {
     grants.read(&key(request.key))
 }
 
+pub(super) fn destroyed(grants: &Grants, message: &Bytes) -> Result<(), Denial> {
+    let request: v1::DestroyedRequest = decode(message)?;
+    grants.read(&named(request.range)?)
+}
+
 pub(super) fn diff(grants: &Grants, message: &Bytes) -> Result<(), Denial> {
     let request: v1::DiffRequest = decode(message)?;
     grants.read(&named(request.range)?)

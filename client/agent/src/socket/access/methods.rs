@@ -87,6 +87,11 @@ pub(super) const METHODS: &[Method] = &[
         Route::Read,
         keys(authorize::history),
     ),
+    row(
+        "holdfast.v1.Kv/Destroyed",
+        Route::Read,
+        keys(authorize::destroyed),
+    ),
     row("holdfast.v1.Kv/Diff", Route::Read, keys(authorize::diff)),
     row(
         "holdfast.v1.Kv/Rollback",

@@ -108,7 +108,7 @@ impl Import {
         let note = self.note.as_ref().unwrap_or(&draft.default_note).clone();
         let encrypts = self.encrypts(session, &draft.undecided)?;
         let import = draft.decide(|_| encrypts)?;
-        import.warn(output, &client).await;
+        import.warn(output, &client).await?;
         let done = if self.dry_run {
             import.warn_about_refused(output, &client).await;
             None

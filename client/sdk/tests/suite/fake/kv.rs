@@ -142,6 +142,13 @@ impl v1::kv_server::Kv for Context {
         }))
     }
 
+    async fn destroyed(
+        &self,
+        _: Request<v1::DestroyedRequest>,
+    ) -> Result<Response<v1::DestroyedResponse>, Status> {
+        not_simulated()
+    }
+
     async fn diff(
         &self,
         _: Request<v1::DiffRequest>,

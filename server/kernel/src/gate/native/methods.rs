@@ -29,6 +29,9 @@ pub(super) const METHODS: &[Method] = &[
     Method::new("holdfast.v1.Kv/History", keys(&[List, Read]))
         .reads()
         .described(acts::KV_HISTORY),
+    Method::new("holdfast.v1.Kv/Destroyed", keys(&[Read]))
+        .reads()
+        .described(acts::KV_DESTROYED),
     Method::new("holdfast.v1.Kv/Diff", keys(&[Read]))
         .reads()
         .described(acts::KV_DIFF),

@@ -105,6 +105,9 @@ const READS: &[Case] = &[
         }
         .encode_to_vec()
     }),
+    ("Kv/Destroyed", |at| {
+        v1::DestroyedRequest { range: prefix(at) }.encode_to_vec()
+    }),
     ("Kv/Diff", |at| {
         let range = prefix(at);
         v1::DiffRequest {

@@ -11,7 +11,7 @@ use holdfast_model::layer::marks_null;
 use super::{
     earlier,
     origin::{self, Origins},
-    secrets::Secrets,
+    secrets::{self, Secrets},
     source::{self, Source},
     undecided::{PlaintextArguments, Undecided},
 };
@@ -145,15 +145,20 @@ impl Decided {
     }
 
     /// Warns about everything that is probably a mistake.
-    pub(crate) async fn warn(&self, output: &Output, client: &Client) {
+    pub(crate) async fn warn(&self, output: &Output, client: &Client) -> Result<(), CommandError> {
         let Self { plan, secrets, .. } = self;
-        for key in secrets {
-            // Nothing is left to compare the file's value with.
-            if client.has_destroyed_version(key).await.unwrap_or(false) {
-                output.warn(format_args!(
-                    "a value of the secret {key} was destroyed; if the file still has that value, this import brings it back"
-                ));
-            }
+        let destroyed = secrets::destroyed(client, &self.prefix).await?;
+        let plain = plan.changes().iter().filter(|change| {
+            change
+                .after
+                .as_ref()
+                .is_some_and(|value| !secrets::is_blank(value))
+        });
+        let stored = plain.map(|change| &change.key).chain(secrets);
+        for key in stored.filter(|key| destroyed.contains(*key)) {
+            output.warn(format_args!(
+                "a value of the secret {key} was destroyed; if the file still has that value, this import brings it back"
+            ));
         }
         warn_about_plan(output, plan);
         let schemas = Schemas::read_if_allowed(client, &self.prefix).await;
@@ -167,6 +172,7 @@ impl Decided {
         similar_keys::warn(output, client, added).await;
         let changed = plan.changes().iter().map(|change| &change.key);
         reverts::warn(output, client, Vec::from_iter(changed.chain(secrets))).await;
+        Ok(())
     }
 
     /// Warns about what services would not accept of a dry run.

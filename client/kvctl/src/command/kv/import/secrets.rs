@@ -50,11 +50,8 @@ impl Secrets {
                         | matches(&format!("{key}/{}", part.name));
                 }
             }
-            // Empty text, a name without a value and an empty section hide nothing.
-            let is_blank = value.size() == 0
-                || matches!(value, Value::Json(text) if text == "null" || text == "{}");
             let is_match = matches(field_of_null_mark(key).unwrap_or(key));
-            if !is_match || is_blank {
+            if !is_match || is_blank(value) {
                 let may_replace = is_match && field_of_null_mark(key).is_none();
                 secrets.blank.extend(may_replace.then(|| key.clone()));
                 lists.extend(has_match_inside.then(|| key.clone()));
@@ -175,6 +172,25 @@ impl Secrets {
     pub(crate) fn into_pairs(self) -> Vec<(Key, Secret)> {
         self.keys.into_iter().zip(self.values).collect()
     }
+}
+
+/// Empty text, a name without a value and an empty section hide nothing.
+pub(super) fn is_blank(value: &Value) -> bool {
+    value.size() == 0 || matches!(value, Value::Json(text) if text == "null" || text == "{}")
+}
+
+/// The keys below a prefix whose history has a destroyed secret. A file may still have its value, and nothing is left to
+/// compare that with.
+pub(super) async fn destroyed(client: &Client, prefix: &str) -> Result<BTreeSet<Key>, ReadError> {
+    let mut keys = BTreeSet::new();
+    let range = KeyRange::prefix(prefix);
+    for range in client.access().allowed(Capability::Read, range).await? {
+        match client.destroyed_secrets(range).await {
+            Err(ReadError::Refused { reason, .. }) if reason.as_str() == "unimplemented" => {}
+            found => keys.extend(found?),
+        }
+    }
+    Ok(keys)
 }
 
 /// Compares in an audited reveal. `false` unless the caller may reveal the key without giving a reason.

@@ -36,7 +36,8 @@ impl PlaintextArguments {
 }
 
 impl Undecided {
-    /// A value that its key already has is not written, so it needs no decision.
+    /// A key that had a destroyed secret counts whatever its value looks like. A value that its key already has is not
+    /// written, so it needs no decision.
     pub(crate) async fn find(
         client: &Client,
         prefix: &str,
@@ -49,9 +50,15 @@ impl Undecided {
             names: Vec::new(),
             stored_secrets: Vec::new(),
         };
+        let destroyed = secrets::destroyed(client, &undecided.prefix).await?;
+        let destroyed = BTreeSet::from_iter(destroyed.iter().filter_map(Key::as_str));
         for parameter in &document.entries {
             let key = format!("{}{}", undecided.prefix, parameter.key);
-            if plaintext.is_match(&parameter.key) || !looks_secret(&key, &parameter.value) {
+            let was_secret =
+                destroyed.contains(key.as_str()) && !secrets::is_blank(&parameter.value);
+            if plaintext.is_match(&parameter.key)
+                || !(was_secret || looks_secret(&key, &parameter.value))
+            {
                 continue;
             }
             match client.get(key.as_str()).await {

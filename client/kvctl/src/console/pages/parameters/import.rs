@@ -1,6 +1,6 @@
 //! Importing a file. The dry run makes a plan, and the confirmation applies that same plan.
 
-use std::path::Path;
+use std::{collections::BTreeSet, path::Path};
 
 use holdfast_client::{
     Client, KeyRange,
@@ -19,7 +19,7 @@ use crate::{
     console::{
         pages::{Outcome, Reply},
         request::{Link, Request},
-        state::Console,
+        state::{Console, DryRun},
         view::{Tone, field, keys, select, table, warnings},
     },
     convert::text::count,
@@ -72,7 +72,8 @@ pub(in crate::console::pages) async fn dry_run(console: &Console, request: &Requ
     let output = Output::collecting();
     let draft = Draft::make(client, source, &options, &output).await?;
     let import = draft.clone().decide(|_| true)?;
-    import.warn(&output, client).await;
+    let warned = warnings_of(&import, client).await?;
+    warned.iter().for_each(|warning| output.warn(warning));
     import.warn_about_refused(&output, client).await;
     let note = draft.default_note.clone();
     let content = html! {
@@ -88,7 +89,7 @@ pub(in crate::console::pages) async fn dry_run(console: &Console, request: &Requ
         @if import.keys() > 0 {
             form.stack method="post" action="parameters-import" data-keep {
                 (offers(&draft))
-                input type="hidden" name="plan" value=(console.dry_runs.insert(draft));
+                input type="hidden" name="plan" value=(console.dry_runs.insert(DryRun { draft, warned: BTreeSet::from_iter(warned) }));
                 div.row {
                     (field("Note for the history", "note", &note, ""))
                     button.primary { "Import" }
@@ -100,11 +101,17 @@ pub(in crate::console::pages) async fn dry_run(console: &Console, request: &Requ
 }
 
 pub(in crate::console::pages) async fn apply(console: &Console, request: &Request) -> Outcome {
-    let Some(draft) = console.dry_runs.take(request.required("plan")?) else {
+    let Some(DryRun { draft, warned }) = console.dry_runs.take(request.required("plan")?) else {
         return Err(CommandError::failed(
             "this dry run has been used or replaced; nothing was imported, run it again",
         ));
     };
+    let present = warnings_of(&draft.clone().decide(|_| true)?, &console.client).await?;
+    if let Some(new) = present.iter().find(|warning| !warned.contains(*warning)) {
+        return Err(CommandError::failed(format!(
+            "nothing was imported, because this is new since the dry run: {new}. Run it again"
+        )));
+    }
     let import = draft.decide(|number| encryption::is_chosen(request, &offer_field(number)))?;
     (import.plan)
         .apply(&console.client, &request.text("note"))
@@ -114,6 +121,12 @@ pub(in crate::console::pages) async fn apply(console: &Console, request: &Reques
         Link::to("parameters").with("prefix", import.prefix),
         Tone::Good.message(format!("{keys} imported.")),
     ))
+}
+
+async fn warnings_of(import: &Decided, client: &Client) -> Result<Vec<String>, CommandError> {
+    let output = Output::collecting();
+    import.warn(&output, client).await?;
+    Ok(output.into_warnings())
 }
 
 fn offers(
