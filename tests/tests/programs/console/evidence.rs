@@ -8,7 +8,7 @@ use serde_json::Value as Json;
 
 use super::{Subject, TIMEOUT, until, wait};
 
-fn rollout(key: &str, value: i64) -> NewRollout {
+pub(super) fn rollout(key: &str, value: i64) -> NewRollout {
     NewRollout {
         prefix: "shop/".to_owned(),
         values: vec![(Key::new(key).unwrap(), value.into())],
@@ -131,6 +131,8 @@ async fn a_certificate_ends_with_its_chain_and_a_refused_one_has_not_succeeded()
             .await;
     };
     import("first.example").await;
+    let shown = subject.kvctl("certificate show web").await;
+    assert!(shown.contains("chain ends"), "{shown}");
     browser.follow("Certificates");
     browser.expect("td .warning", "in 3d");
     browser.follow("web");

@@ -2,10 +2,13 @@
 
 use std::fs;
 
-use holdfast_client::{DestroyOptions, PutOptions};
+use holdfast_client::{Client, Context, DestroyOptions, Key, KeyRange, PutOptions};
 use holdfast_tests::operator::Operator;
 
-use super::{TIMEOUT, safe_defaults::Forms};
+use super::{
+    TIMEOUT,
+    safe_defaults::{Forms, hidden_field},
+};
 
 /// The letters and digits of each message of one class. The console and `kvctl` mark commands and keys differently.
 fn messages(page: &str, class: &str) -> Vec<String> {
@@ -122,4 +125,55 @@ async fn an_equal_secret_stays_if_the_caller_may_reveal_it_without_a_reason() {
     let secrets = forms.client.secrets();
     secrets.put("shop/PASSWORD", "untyped").await.unwrap();
     assert_eq!(import("PASSWORD=untyped\n").await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_destroyed_secret_does_not_return_unasked_whatever_it_looks_like() {
+    let forms = Forms::start().await;
+    let (secrets, admin) = (forms.client.secrets(), Operator::of(&forms.cluster));
+    let destroy = async |key: &str| {
+        secrets
+            .destroy(key, DestroyOptions::default())
+            .await
+            .unwrap()
+    };
+    let (path, file) = (forms.cluster.folder().join("a.env"), "MOTTO=blue sky\n");
+    fs::write(&path, file).unwrap();
+    secrets.put("shop/MOTTO", "grey sky").await.unwrap();
+
+    let url = "dry-run?prefix=shop&name=a.env&secrets=MOTTO";
+    let dry_run = forms.send(url, "octet-stream", file);
+    destroy("shop/MOTTO").await;
+    let page = forms.post(
+        "import",
+        &format!("plan={}", hidden_field(&dry_run, "plan")),
+    );
+    assert!(page.contains("was destroyed"), "{page}");
+
+    let import = format!("import {} --prefix shop", path.display());
+    admin
+        .run(&import)
+        .await
+        .fails(2, &["shop/MOTTO", "--secret"]);
+    let propose = format!("change propose --file {} --prefix shop/", path.display());
+    admin
+        .run(&propose)
+        .await
+        .fails(2, &["shop/MOTTO", "--secret"]);
+    assert_eq!(forms.value("shop/MOTTO").await, None);
+
+    let ran = admin.run(&format!("{import} --plaintext MOTTO")).await;
+    assert!(ran.stderr.contains("was destroyed"), "{ran:?}");
+    assert_eq!(forms.value("shop/MOTTO").await, Some("blue sky".into()));
+
+    // Others learn nothing about keys that they may not read.
+    secrets.put("bank/PIN", "1234").await.unwrap();
+    destroy("bank/PIN").await;
+    let clerk = admin.create("identity issue clerk").await;
+    admin.ok("grant add clerk --allow list,read:shop/").await;
+    let clerk = Client::connect(&Context::load(&clerk.context).unwrap())
+        .await
+        .unwrap();
+    let named = clerk.destroyed_secrets(KeyRange::all()).await.unwrap();
+    assert_eq!(named, [Key::new("shop/MOTTO").unwrap()]);
 }

@@ -2,8 +2,9 @@
 
 use holdfast_client::{Client, Value};
 use holdfast_tests::{harness::Cluster, recovery};
+use serde_json::Value as Json;
 
-use super::{Console, http};
+use super::{Console, evidence::rollout, http};
 
 /// A console that someone has signed in to, without a browser.
 pub(super) struct Forms {
@@ -38,6 +39,10 @@ impl Forms {
     }
 
     pub(super) fn send(&self, page: &str, content_type: &str, body: &str) -> String {
+        self.send_to(&format!("parameters-{page}"), content_type, body)
+    }
+
+    fn send_to(&self, path: &str, content_type: &str, body: &str) -> String {
         let address = &self.console.address;
         let (host, origin) = (
             format!("Host: {address}"),
@@ -45,15 +50,15 @@ impl Forms {
         );
         let content_type = format!("Content-Type: application/{content_type}");
         let headers = [&host, &origin, &self.cookie, &content_type].map(String::as_str);
-        let request = format!("POST {}parameters-{page}", self.base);
+        let request = format!("POST {}{path}", self.base);
         http::send(address, &request, &headers, body).unwrap().body
     }
 
-    fn post(&self, page: &str, form: &str) -> String {
+    pub(super) fn post(&self, page: &str, form: &str) -> String {
         self.send(page, "x-www-form-urlencoded", form)
     }
 
-    async fn value(&self, key: &str) -> Option<Value> {
+    pub(super) async fn value(&self, key: &str) -> Option<Value> {
         self.client.get(key).await.unwrap()?.entry.value
     }
 
@@ -62,7 +67,7 @@ impl Forms {
     }
 }
 
-fn hidden_field<'a>(page: &'a str, name: &str) -> &'a str {
+pub(super) fn hidden_field<'a>(page: &'a str, name: &str) -> &'a str {
     let (_, rest) = page
         .split_once(&format!(r#"name="{name}" value=""#))
         .expect(page);
@@ -136,4 +141,34 @@ async fn a_new_setting_is_encrypted_typed_or_refused() {
     assert_eq!(hidden_field(&review, "type"), "boolean");
     let refused = forms.post("review", &form("a/debug@node:n1", "nope"));
     assert!(refused.contains("has the type boolean"), "{refused}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_form_reverts_a_rollout_that_its_review_has_not_shown() {
+    let forms = Forms::start().await;
+    let client = &forms.client;
+    let revision = client.put("shop/timeout", 30).await.unwrap().revision;
+    let _service = client.config::<Json>("shop/").open().await.unwrap();
+    let form = format!("key=shop/timeout&type=integer&revision={revision}&value=45");
+    let dry_run = forms.send(
+        "dry-run?prefix=shop&name=a.env",
+        "octet-stream",
+        "timeout=45",
+    );
+    let new = rollout("shop/timeout", 60);
+    client.rollouts().start(new).await.unwrap();
+
+    let review = forms.post("save", &form);
+    let plan = hidden_field(&dry_run, "plan");
+    let import = forms.post("import", &format!("plan={plan}"));
+    let secret = format!("key=shop/timeout&replaces={revision}&secret=45");
+    let secret = forms.send_to("secrets-save", "x-www-form-urlencoded", &secret);
+    for page in [&review, &import, &secret] {
+        assert!(page.contains("reverts the whole rollout"), "{page}");
+    }
+    assert_eq!(forms.value("shop/timeout").await, Some(30.into()));
+
+    let seen = hidden_field(&review, "reverts");
+    forms.post("save", &format!("{form}&reverts={seen}"));
+    assert_eq!(forms.value("shop/timeout").await, Some(45.into()));
 }

@@ -109,7 +109,7 @@ pub(in crate::console::pages) async fn save(console: &Console, request: &Request
     }
 }
 
-/// `None`: the key has changed since the review.
+/// `None`: the key has changed since the review, or a rollout of it has begun.
 async fn write(
     console: &Console,
     request: &Request,
@@ -132,6 +132,10 @@ async fn write(
             (vec![(key.clone(), Some(value))], Vec::new())
         };
         return propose(console, key, values, secrets, note).await.map(Some);
+    }
+    let has_seen_rollout = !request.bytes(REVERTS_FIELD).is_empty();
+    if !has_seen_rollout && reverts::warn(&Output::collecting(), client, [key]).await {
+        return Ok(None);
     }
     let saved = if encrypts {
         let options = SecretPutOptions {
@@ -177,7 +181,7 @@ async fn difference(console: &Console, key: &Key, draft: &mut Draft) -> Outcome 
     let output = Output::collecting();
     schemas.warn_about_unknown(&output, [key]);
     crate::similar_keys::warn(&output, &console.client, [key]).await;
-    reverts::warn(&output, &console.client, [key]).await;
+    let reverts = reverts::warn(&output, &console.client, [key]).await;
     if !target.rights.may_read && (current.is_some() || !target.rights.may_list) {
         output.warn("your roles do not allow reading the value that this replaces");
     }
@@ -191,6 +195,7 @@ async fn difference(console: &Console, key: &Key, draft: &mut Draft) -> Outcome 
         warn_about_refused(&output, &console.client, [(key, Some(&value))]).await;
     }
     let offer = html! {
+        @if reverts { input type="hidden" name=(REVERTS_FIELD) value="yes"; }
         @if is_offered {
             (Tone::Neutral.message("This looks like a secret. If you encrypt it, services need the right to reveal it."))
             (encryption::choice("Store it", STORE_FIELD))
@@ -335,3 +340,4 @@ async fn schemas(console: &Console, key: &Key) -> Schemas {
 }
 
 const STORE_FIELD: &str = "store";
+const REVERTS_FIELD: &str = "reverts";
