@@ -1,4 +1,4 @@
-//! What `put`, `change propose` and the console check before they write one plain value.
+//! What the commands and the console check before they write one value.
 
 use holdfast_client::{Capability, Client, Key, KeyRange, ReadError, Value, ValueKind};
 use holdfast_model::layer::split_name;
@@ -48,6 +48,17 @@ impl<'a> PlainWrite<'a> {
             (base, value) => Some((base, value.kind())),
         }
     }
+}
+
+/// Fails unless a secret can have this key.
+pub(crate) async fn check_key_of_secret(client: &Client, key: &Key) -> Result<(), CommandError> {
+    PlainWrite::check(client, key).await?;
+    if key.as_bytes().ends_with(b"/") && stored(client, key).await?.is_none() {
+        return Err(CommandError::usage(format!(
+            "{key} is a folder; nothing was written, add the name of the secret"
+        )));
+    }
+    Ok(())
 }
 
 /// The value of a key, if the caller may read it.

@@ -90,6 +90,14 @@ async fn secrets_are_written_revealed_listed_and_destroyed() {
     let shares = init_recovery(&cluster).await;
     verify_recovery(&cluster, &shares[..2]).await;
 
+    for (key, why) in [("s/a@web3", "would reject"), ("s/", "is a folder")] {
+        let put = ["secret", "put", key, "-"];
+        kvctl_with_input(&context, &put, b"first")
+            .await
+            .fails(2, &[why]);
+        let generate = ["secret", "generate", key];
+        kvctl(&context, &generate).await.fails(2, &[why]);
+    }
     put(&context, "s/a", "first").await;
     let first =
         kvctl_json(&context, &["secret", "list"]).await["entries"][0]["revision"].to_string();

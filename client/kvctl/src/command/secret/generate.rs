@@ -5,6 +5,7 @@ use holdfast_client::{Alphabet, Expected, Key, Recipe, SecretPutOptions, WriteEr
 use crate::{
     convert::arguments::{ArgExt as _, expected, parse_key},
     error::CommandError,
+    plain_write::check_key_of_secret,
     plaintext::{self, is_printable},
     session::Session,
 };
@@ -75,6 +76,7 @@ impl Generate {
             ..SecretPutOptions::default()
         };
         let client = session.connect_to_write(self.force).await?;
+        check_key_of_secret(&client, &self.key).await?;
         let secrets = client.secrets();
         crate::similar_keys::warn(&session.output, &client, [&self.key]).await;
         let generated = secrets.generate(self.key.clone(), &recipe, options);

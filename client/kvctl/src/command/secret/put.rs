@@ -10,6 +10,7 @@ use crate::{
     command::kv::change,
     convert::arguments::{ArgExt as _, expected, parse_key},
     error::CommandError,
+    plain_write::check_key_of_secret,
     plaintext::{self, SecretArgument},
     prompt::Prompt,
     session::Session,
@@ -81,8 +82,10 @@ impl Put {
             ));
         }
         let secret = secret.with_type(self.kind.map(type_of).unwrap_or_default());
+        let client = session.connect_to_write(self.force).await?;
+        check_key_of_secret(&client, &self.key).await?;
         if self.propose {
-            let changes = session.connect().await?.changes();
+            let changes = client.changes();
             let (prefix, secrets) = (change::folder(&self.key), vec![(self.key, secret)]);
             let proposed = changes.propose_with_secrets(prefix, Vec::new(), secrets, self.note);
             return change::proposed(session, &proposed.await?);
@@ -92,7 +95,6 @@ impl Put {
             note: self.note.clone(),
             ..SecretPutOptions::default()
         };
-        let client = session.connect_to_write(self.force).await?;
         let secrets = client.secrets();
         let copy = secret.clone();
         let written = secrets.put_with(self.key.clone(), secret, options).await?;

@@ -13,7 +13,7 @@ use crate::{
     },
     error::CommandError,
     output::Output,
-    plain_write::PlainWrite,
+    plain_write::check_key_of_secret,
     reverts, similar_keys,
 };
 
@@ -44,12 +44,7 @@ pub(in crate::console::pages) async fn save(console: &Console, request: &Request
     let (key, secret, note) = (request.key()?, secret(request)?, request.text("note"));
     let rights = KeyRights::ask(console, &key).await?;
     let current = rights.current(console, &key).await?;
-    PlainWrite::check(&console.client, &key).await?;
-    if current.is_none() && key.as_bytes().ends_with(b"/") {
-        return Err(CommandError::usage(format!(
-            "{key} is a folder; nothing was saved, add the name of the secret"
-        )));
-    }
+    check_key_of_secret(&console.client, &key).await?;
     let way = rights.way(current.as_ref());
     if way.ok_or_else(|| may_not_write(&key))? == Way::Propose {
         return propose(console, &key, Vec::new(), vec![(key.clone(), secret)], note).await;
