@@ -8,8 +8,8 @@ mod sandbox;
 
 use std::path::Path;
 
-use holdfast_client::ClientOptions;
-use holdfast_os::{Owner, guarded_fs};
+use holdfast_client::{ClientOptions, certificates::keystore};
+use holdfast_os::Owner;
 
 pub(crate) use self::{addresses::claim_addresses, sandbox::Sandbox};
 use crate::{
@@ -87,6 +87,11 @@ async fn check_parts(settings: &Settings) -> Vec<String> {
     problems
 }
 
+fn check_password_file(path: &Path) -> Result<(), String> {
+    let password = render::password_in(path).map_err(|problem| problem.to_string())?;
+    keystore::check_password(&password).map_err(|error| error.to_string())
+}
+
 /// Templates that do not parse, missing files, and users and groups that do not exist.
 fn check_set(set: &SetSettings) -> Vec<String> {
     let mut problems = Vec::new();
@@ -97,12 +102,9 @@ fn check_set(set: &SetSettings) -> Vec<String> {
     let certificate = set.certificate.as_ref();
     if let Some(PasswordSource::File(path)) =
         certificate.and_then(|certificate| certificate.password.as_ref())
-        && let Err(error) = guarded_fs::open(path)
+        && let Err(problem) = check_password_file(path)
     {
-        let (table, path) = (set.table(), path.display());
-        problems.push(format!(
-            "{table}.password_file: cannot read {path}: {error}; create it, readable for the agent"
-        ));
+        problems.push(format!("{}.password_file: {problem}", set.table()));
     }
     for file in &set.files {
         let path = file.path.display();

@@ -23,7 +23,7 @@ use holdfast_model::secret::list;
 use zeroize::{Zeroize as _, Zeroizing};
 
 pub(crate) use self::{
-    certificate::{CertificateContent, CertificateProblem, password},
+    certificate::{CertificateContent, CertificateProblem, password, password_in},
     env::Variable,
 };
 use crate::{

@@ -56,11 +56,7 @@ pub fn write_all(
     password: &str,
     encryption: Encryption,
 ) -> Result<Vec<u8>, CertificateError> {
-    if !password.bytes().all(|byte| (b' '..=b'~').contains(&byte)) {
-        return Err(CertificateError::Password(
-            "Java cannot open a PKCS#12 file with this password; choose one of printable ASCII characters",
-        ));
-    }
+    check_password(password)?;
     let failed = |error: p12_keystore::error::Error| CertificateError::Damaged {
         what: "certificate",
         why: error.to_string(),
@@ -83,6 +79,17 @@ pub fn write_all(
             .mac_algorithm(MacAlgorithm::HmacSha1),
     };
     writer.write().map_err(failed)
+}
+
+/// Fails unless Java can read a file with this password.
+#[doc(hidden)]
+pub fn check_password(password: &str) -> Result<(), CertificateError> {
+    if !password.bytes().all(|byte| (b' '..=b'~').contains(&byte)) {
+        return Err(CertificateError::Password(
+            "Java cannot open a PKCS#12 file with this password; choose one of printable ASCII characters",
+        ));
+    }
+    Ok(())
 }
 
 /// The entries of a file that [`write_all`] has written, without their chains. `None` if it does not open.

@@ -3,7 +3,11 @@
 
 mod versions;
 
-use std::{collections::BTreeSet, path::PathBuf, time::SystemTime};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+    time::SystemTime,
+};
 
 use holdfast_client::{
     Value,
@@ -66,7 +70,7 @@ pub(crate) enum CertificateProblem {
         "the password {0} is not a secret in the cluster; store it with `kvctl secret put {0}`"
     )]
     Password(String),
-    #[error("cannot read password_file {}: {source}; create it, readable for the agent", path.display())]
+    #[error("cannot read the password file {}: {source}; create it, readable for the agent", path.display())]
     PasswordFile {
         path: PathBuf,
         source: std::io::Error,
@@ -411,32 +415,34 @@ pub(crate) fn password(
     source: &PasswordSource,
     values: &Values,
 ) -> Result<Zeroizing<String>, CertificateProblem> {
-    let text = match source {
-        PasswordSource::File(path) => {
-            let text = guarded_fs::read_to_string(path);
-            Zeroizing::new(text.map_err(|source| CertificateProblem::PasswordFile {
-                path: path.clone(),
-                source,
-            })?)
-        }
-        PasswordSource::Key(key) => {
-            if let Some(Item::Refused(why)) = item(values, key) {
-                let (key, why) = (key.clone(), why.clone());
-                return Err(CertificateProblem::Unavailable { key, why });
-            }
-            let secret = values
-                .secret(key)
-                .ok()
-                .and_then(|secret| secret.text().ok());
-            let text = secret.ok_or_else(|| CertificateProblem::Password(key.clone()))?;
-            Zeroizing::new(text.to_owned())
-        }
+    let key = match source {
+        PasswordSource::File(path) => return password_in(path),
+        PasswordSource::Key(key) => key,
     };
-    // Editors end a file with a line break.
-    match text.trim_end_matches(['\r', '\n']) {
-        "" => Err(CertificateProblem::EmptyPassword),
-        password => Ok(Zeroizing::new(password.to_owned())),
+    if let Some(Item::Refused(why)) = item(values, key) {
+        let (key, why) = (key.clone(), why.clone());
+        return Err(CertificateProblem::Unavailable { key, why });
     }
+    let secret = values.secret(key).ok();
+    let text = secret.and_then(|secret| secret.text().ok());
+    usable_password(text.ok_or_else(|| CertificateProblem::Password(key.clone()))?)
+}
+
+pub(crate) fn password_in(path: &Path) -> Result<Zeroizing<String>, CertificateProblem> {
+    let text = guarded_fs::read_to_string(path).map(Zeroizing::new);
+    usable_password(&text.map_err(|source| CertificateProblem::PasswordFile {
+        path: path.to_owned(),
+        source,
+    })?)
+}
+
+fn usable_password(text: &str) -> Result<Zeroizing<String>, CertificateProblem> {
+    // Editors end a file with a line break.
+    let password = text.trim_end_matches(['\r', '\n']);
+    if password.is_empty() {
+        return Err(CertificateProblem::EmptyPassword);
+    }
+    Ok(Zeroizing::new(password.to_owned()))
 }
 
 fn public(text: String) -> Content {
