@@ -322,6 +322,12 @@ async fn invalid_settings_are_refused_with_advice() {
         ("set a command /bin/sh", 2, "alert-commands.toml"),
         ("set a webhook localhost", 2, "https://HOST/PATH"),
         ("set a webhook http://localhost:99999", 2, "65535"),
+        ("set a webhook http://localhost:0", 2, "65535"),
+        (
+            "set a email smtp://localhost --from a@b --to a@::1",
+            1,
+            "not an e-mail address",
+        ),
         ("set a webhook http://me:hunter2@localhost", 2, "separately"),
         (
             "set a webhook --url-file ~/password",

@@ -80,15 +80,15 @@ impl Notification {
     /// One line that names the most urgent alert.
     pub(super) fn title(&self) -> String {
         let mut title = format!("Holdfast {}", self.cluster);
-        if let [first, others @ ..] = &self.alerts[..] {
+        if let Some(first) = self.alerts.iter().min_by_key(|it| Reverse(it.urgency())) {
             title += &format!(
                 ", {}: {} ({})",
                 first.label(),
                 first.id,
                 shown_subject(&first.subject)
             );
-            if !others.is_empty() {
-                title += &format!(" and {} more", others.len());
+            if let others @ 1.. = self.alerts.len() - 1 {
+                title += &format!(" and {others} more");
             }
         }
         title
@@ -128,6 +128,11 @@ impl Notification {
 impl Alert {
     pub(super) fn is_firing(&self) -> bool {
         self.change != Change::Resolved
+    }
+
+    /// Of two equally severe findings, the one that still lasts is more urgent.
+    fn urgency(&self) -> (bool, Severity, bool) {
+        (self.is_firing(), self.severity, self.ended_ms.is_none())
     }
 
     /// Its id and subject.
@@ -173,7 +178,7 @@ fn sort_by_urgency(alerts: &mut [Alert]) {
     let mut urgencies = BTreeMap::new();
     for alert in &*alerts {
         let urgency = urgencies.entry(key(alert)).or_insert(None);
-        *urgency = Some((alert.is_firing(), alert.severity)).max(*urgency);
+        *urgency = Some(alert.urgency()).max(*urgency);
     }
     alerts.sort_by_cached_key(|alert| Reverse(urgencies[&key(alert)]));
 }
@@ -182,4 +187,42 @@ fn sort_by_urgency(alerts: &mut [Alert]) {
 pub(super) fn rfc3339(at_ms: u64) -> String {
     let at = jiff::Timestamp::from_second((at_ms / 1_000) as i64);
     at.unwrap_or_default().to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_title_names_the_most_urgent_alert_of_a_late_notification() {
+        let alert = |id: &str, change, severity, ended_ms| Alert {
+            change,
+            id: id.to_owned(),
+            severity,
+            subject: "n1".to_owned(),
+            since_ms: 1,
+            ended_ms,
+            heard_late_at_ms: None,
+            description: String::new(),
+            solution: String::new(),
+        };
+        let worse = Change::SeverityWas(Severity::Warning);
+        let mut alerts = vec![
+            alert("no-quorum", Change::Began, Severity::Critical, Some(2)),
+            alert("disk-low", Change::Began, Severity::Warning, None),
+            alert("disk-low", worse, Severity::Critical, None),
+        ];
+        sort_by_urgency(&mut alerts);
+        let notification = Notification {
+            cluster: "shop".to_owned(),
+            node: "n1".to_owned(),
+            at_ms: 3,
+            repeat: Duration::ZERO,
+            alerts,
+        };
+        assert_eq!(
+            notification.title(),
+            "Holdfast shop, now critical: disk-low (n1) and 2 more"
+        );
+    }
 }

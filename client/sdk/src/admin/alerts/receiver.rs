@@ -121,8 +121,9 @@ impl AlertReceiver {
             "the URL contains a user; give user and password separately",
         )?;
         require(
-            url.port_u16().is_some() || url.host().unwrap_or_default() == authority,
-            "the port in the URL must be a number up to 65535",
+            url.port_u16().is_some_and(|port| port > 0)
+                || url.host().unwrap_or_default() == authority,
+            "the port in the URL must be a number from 1 to 65535",
         )?;
         require(
             self.user.is_none() || self.password.is_some(),

@@ -1,7 +1,7 @@
 //! Sends e-mail over SMTP.
 
 use std::{
-    net::{IpAddr, Ipv4Addr},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr},
     time::Duration,
 };
 
@@ -102,8 +102,10 @@ fn message(receiver: &AlertReceiver, subject: String, body: String) -> Result<Me
 }
 
 fn mailbox(address: &str) -> Result<Mailbox, String> {
-    let parsed = address.parse();
-    parsed.map_err(|_| format!("{address:?} is not an e-mail address; {ADDRESS_ADVICE}"))
+    // lettre also takes an IPv6 address without its brackets, which no mail server does.
+    let is_valid = |it: &Mailbox| it.email.domain().parse::<Ipv6Addr>().is_err();
+    let parsed = address.parse().ok().filter(is_valid);
+    parsed.ok_or_else(|| format!("{address:?} is not an e-mail address; {ADDRESS_ADVICE}"))
 }
 
 /// Connects, verifies the server, and logs in.
