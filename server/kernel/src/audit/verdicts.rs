@@ -27,7 +27,7 @@ impl Verdicts {
             verdicts.insert(report.member, Verdict { at_ms, damages });
         }
         let json = serde_json::to_vec(&*verdicts).expect("verdicts consist of numbers");
-        drop(verdicts);
+        // Under the lock, so that the file has the later of two verifications.
         let path = node_folder.join(FILE);
         if let Err(error) = files::write_atomically(&path, &json, files::Mode::Public) {
             tracing::warn!(%error, "could not record the verification of the audit logs");
