@@ -90,7 +90,9 @@ fn written(
         .as_ref()
         .map(|pem| CertificateChain::first_in(pem.as_bytes()));
     let chain = chain.transpose().map_err(failed)?;
-    let expires = chain.map(|chain| Timestamp::from(chain.info().not_after));
+    let expires = chain
+        .as_ref()
+        .map(|chain| Timestamp::from(chain.info().not_after));
     for warning in &written.warnings {
         session.output.warn(warning);
     }
@@ -112,8 +114,9 @@ fn written(
         ));
         return Ok(());
     }
-    let expires = expires.map_or_else(String::new, |at| {
-        format!(", valid until {} UTC", time::short(at))
+    let expires = chain.map_or_else(String::new, |chain| {
+        let end = list::first_to_expire(&chain).not_after;
+        format!(", valid until {} UTC", time::short(end.into()))
     });
     session.output.info(format_args!(
         "{name} written at revision {}{expires}",

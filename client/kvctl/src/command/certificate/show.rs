@@ -53,6 +53,13 @@ impl Show {
                 line("issuer", &info.issuer)?;
                 line("valid from", &at(info.not_before))?;
                 line("valid until", &at(info.not_after))?;
+                let first = super::list::first_to_expire(chain);
+                if first.not_after < info.not_after {
+                    line(
+                        "chain ends",
+                        &format!("{} · {}", at(first.not_after), first.subject),
+                    )?;
+                }
                 line("serial", &info.serial)?;
                 line("SHA-256", &info.fingerprint)?;
                 line("thumbprint", &format!("{} · SHA-1", info.thumbprint))?;

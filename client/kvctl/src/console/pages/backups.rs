@@ -38,7 +38,7 @@ pub(super) async fn list(console: &Console, request: &Request) -> Outcome {
             span.faint { "A backup is stored on one node. Keep a copy elsewhere." }
             button.primary { "Create a backup" }
         }
-        @for why in shown.iter().flat_map(|backup| &backup.failed_test) { (Tone::Bad.message(format!("A test has failed: {why}"))) }
+        @for why in all.backups.iter().flat_map(|backup| &backup.failed_test) { (Tone::Bad.message(format!("A test has failed: {why}"))) }
         @for problem in &all.problems { (Tone::Warning.message(problem)) }
         (table(&headings, "There is no backup yet.", rows))
         (links)

@@ -122,6 +122,7 @@ pub(in crate::console::pages) async fn show(console: &Console, request: &Request
                 (badge(rollout.state)) " Step " (step(&rollout)) ". Each waits "
                 (duration::show(std::time::Duration::from_millis(rollout.wait_ms))) "."
             }
+            @if rollout.state == RolloutState::Paused { (Tone::Neutral.message("Problems still revert a paused rollout.")) }
             @if !rollout.note.is_empty() { (Tone::Neutral.quote(&rollout.note)) }
             @if !rollout.reason.is_empty() { (Tone::Bad.message(&rollout.reason)) }
             @if may_control {
@@ -144,19 +145,14 @@ pub(in crate::console::pages) async fn show(console: &Console, request: &Request
 
 pub(in crate::console::pages) async fn control(console: &Console, request: &Request) -> Outcome {
     let (rollouts, prefix) = (console.client.rollouts(), request.text("prefix"));
-    let message = match request.text("action").as_str() {
-        "pause" => rollouts
-            .pause(&prefix)
-            .await
-            .map(|()| "Paused. Problems still revert it."),
-        "resume" => rollouts.resume(&prefix).await.map(|()| "Resumed."),
-        "revert" => rollouts
-            .revert(&prefix, "reverted by an operator")
-            .await
-            .map(|()| "Reverted."),
+    match request.text("action").as_str() {
+        "pause" => rollouts.pause(&prefix).await?,
+        "resume" => rollouts.resume(&prefix).await?,
+        "revert" => rollouts.revert(&prefix, "reverted by an operator").await?,
         _ => return Err(CommandError::usage("select pause, resume or revert")),
-    };
-    Ok(Reply::Done(link(&prefix), Tone::Good.message(message?)))
+    }
+    // The page shows the state by itself. A message would stay when the next rollout begins.
+    Ok(Reply::Done(link(&prefix), html! {}))
 }
 
 /// One instance. It has the values of its step from the revision `selected_at` on.
