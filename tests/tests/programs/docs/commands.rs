@@ -64,7 +64,9 @@ fn the_reference_is_the_help_of_every_command() {
             own
         };
         let level = "#".repeat(command.split(' ').count().min(3) + 1);
-        let lines = Vec::from_iter(own.trim().lines().map(str::trim_end));
+        let mut lines = Vec::from_iter(own.trim().lines().map(str::trim_end));
+        // The introduction names that command.
+        lines.retain(|line| !line.starts_with("  help "));
         text += &format!(
             "\n{level} {command}\n\n```text\n{}\n```\n",
             lines.join("\n")
