@@ -1,12 +1,13 @@
 //! Notifications in the formats of other systems. Descriptions contain text from clients, so chats get them in elements
 //! without markup.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_client::ReceiverKind;
+use holdfast_model::finding::Severity;
 use serde_json::{Value as Json, json};
 
-use crate::features::alerts::notification::{Change, Notification, rfc3339};
+use crate::features::alerts::notification::{Alert, Change, Notification, rfc3339};
 
 /// The body of a request.
 pub(super) fn json(kind: ReceiverKind, notification: &Notification) -> Json {
@@ -50,6 +51,8 @@ fn alertmanager(notification: &Notification) -> Json {
     // Alertmanager resolves an alert at its end, so that has to outlast late reminders.
     let lasting_ms = now_ms + 3 * notification.repeat.as_millis() as u64;
     let mut entries = BTreeMap::new();
+    // Those that an earlier notification has begun.
+    let mut known = BTreeSet::new();
     for alert in &notification.alerts {
         let ended = match alert.change {
             Change::SeverityWas(earlier) => Some(earlier),
@@ -57,9 +60,14 @@ fn alertmanager(notification: &Notification) -> Json {
             Change::Began | Change::Continues => None,
         };
         if let Some(severity) = ended {
+            let key = (alert.finding(), severity);
+            if !entries.contains_key(&key) {
+                known.insert(key);
+            }
             // It would tell nobody of a late alert that ends before its group is due.
             let earliest_ms = alert.heard_late_at_ms.map_or(0, |it| it + LATE_ALERT_MS);
-            (entries.entry((alert.finding(), severity)))
+            entries
+                .entry(key)
                 .and_modify(|(_, ends_ms)| *ends_ms = now_ms + LATE_ALERT_MS)
                 .or_insert((alert, earliest_ms.clamp(now_ms, now_ms + LATE_ALERT_MS)));
         }
@@ -67,28 +75,39 @@ fn alertmanager(notification: &Notification) -> Json {
             entries.insert((alert.finding(), alert.severity), (alert, lasting_ms));
         }
     }
-    let entries = entries
-        .into_iter()
-        .map(|((_, severity), (alert, ends_ms))| {
-            let mut annotations =
-                json!({ "summary": alert.description, "solution": alert.solution });
-            if let Some(ended_ms) = alert.ended_ms {
-                annotations["ended"] = rfc3339(ended_ms).into();
-            }
-            json!({
-                "labels": {
-                    "alertname": "HoldfastFinding",
-                    "cluster": notification.cluster,
-                    "id": alert.id,
-                    "subject": alert.subject,
-                    "severity": severity,
-                },
-                "annotations": annotations,
-                "startsAt": rfc3339(alert.since_ms.min(ends_ms)),
-                "endsAt": rfc3339(ends_ms),
-            })
-        });
-    entries.collect()
+    let mut sent = Vec::new();
+    for (key @ (_, severity), (alert, ends_ms)) in entries {
+        // Of two ends in the future, Alertmanager keeps the later one. So the alert that it has must end first.
+        if known.contains(&key) && now_ms < ends_ms && ends_ms < lasting_ms {
+            sent.push(alertmanager_entry(notification, alert, severity, now_ms));
+        }
+        sent.push(alertmanager_entry(notification, alert, severity, ends_ms));
+    }
+    sent.into()
+}
+
+fn alertmanager_entry(
+    notification: &Notification,
+    alert: &Alert,
+    severity: Severity,
+    ends_ms: u64,
+) -> Json {
+    let mut annotations = json!({ "summary": alert.description, "solution": alert.solution });
+    if let Some(ended_ms) = alert.ended_ms {
+        annotations["ended"] = rfc3339(ended_ms).into();
+    }
+    json!({
+        "labels": {
+            "alertname": "HoldfastFinding",
+            "cluster": notification.cluster,
+            "id": alert.id,
+            "subject": alert.subject,
+            "severity": severity,
+        },
+        "annotations": annotations,
+        "startsAt": rfc3339(alert.since_ms.min(ends_ms)),
+        "endsAt": rfc3339(ends_ms),
+    })
 }
 
 fn slack(notification: &Notification) -> Json {
@@ -139,10 +158,8 @@ mod tests {
     use std::time::Duration;
 
     use holdfast_kernel::context::findings::Finding;
-    use holdfast_model::finding::Severity;
 
     use super::*;
-    use crate::features::alerts::notification::Alert;
 
     fn notification(change: Change, count: usize) -> Notification {
         let finding = Finding::new(
@@ -204,10 +221,10 @@ mod tests {
     fn an_end_soon_after_a_late_alert_leaves_it_firing_in_alertmanager() {
         let mut notification = notification(Change::Resolved, 1);
         notification.alerts[0].heard_late_at_ms = Some(50_000);
-        assert_eq!(
-            alertmanager(&notification)[0]["endsAt"],
-            "1970-01-01T00:06:50Z"
-        );
+        notification.repeat *= 60;
+        let entries = alertmanager(&notification);
+        assert_eq!(entries[0]["endsAt"], "1970-01-01T00:01:00Z");
+        assert_eq!(entries[1]["endsAt"], "1970-01-01T00:06:50Z");
     }
 
     #[test]
