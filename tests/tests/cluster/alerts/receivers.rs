@@ -125,6 +125,13 @@ async fn webhooks_and_mail_arrive_over_tls_and_credentials_stay_secret() {
         (format!("slack --url-file ~/moved {ca}"), "302"),
         (mail("smtp", starttls), "certificate"),
         (mail("smtps", smtps), "certificate"),
+        (
+            format!(
+                "{},jörg@example.com,ann@example.com",
+                mail("smtp+plain", plain)
+            ),
+            "only ASCII",
+        ),
         (format!("webhook {web}/busy {ca}"), "limits the rate"),
         (
             format!("{} --user ann {password}", mail("smtp", plain)),
@@ -145,6 +152,7 @@ async fn webhooks_and_mail_arrive_over_tls_and_credentials_stay_secret() {
             "{shown}"
         );
     }
+    until_printed(&servers, "MAIL smtp+plain@example.com ann@example.com").await;
     let mut search = Command::new("grep");
     let found = search
         .args(["-rl", "hunter2"])

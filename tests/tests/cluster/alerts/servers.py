@@ -37,11 +37,11 @@ class Web(BaseHTTPRequestHandler):
 
 class Mail:
     def __init__(self) -> None:
-        self.delays = ["450 try again later", "550 5.7.1 relaying denied"]
+        self.delays = ["450 try again later", "550 Relaying denied"]
 
     async def handle_RCPT(self, _server: SMTP, session: Session, envelope: Envelope, address: str, _options: list[str]) -> str:
         if address.startswith("gone@"):
-            return "550 no such mailbox"
+            return "550 5.1.1 no such mailbox"
         if "." not in (session.host_name or ""):
             return "504 the greeting has no full domain name"
         if address.startswith("busy@") and self.delays:
@@ -69,7 +69,7 @@ def main() -> None:
     for port, options in [
         (starttls, {"tls_context": TLS, "authenticator": authenticate}),
         (smtps, {"ssl_context": TLS}),
-        (plain, {}),
+        (plain, {"enable_SMTPUTF8": False}),
     ]:
         Controller(Mail(), "127.0.0.1", port, server_hostname="localhost", ready_timeout=60, **options).start()
     threading.Thread(target=ThreadingHTTPServer(("127.0.0.1", http), Web).serve_forever).start()

@@ -15,7 +15,7 @@ use lettre::{
         authentication::{Credentials, DEFAULT_MECHANISMS},
         client::{AsyncSmtpConnection, CertificateStore, TlsParameters},
         commands::{Data, Mail, Rcpt},
-        extension::{ClientId, MailBodyParameter, MailParameter},
+        extension::{ClientId, Extension, MailBodyParameter, MailParameter},
         response::Code,
     },
 };
@@ -35,14 +35,19 @@ enum Refusal {
 }
 
 impl Refusal {
-    /// Servers also answer a mailbox with their complaints about the sender, such as a missing login or right to relay.
+    /// Servers also answer a mailbox with their complaints about the sender, such as a missing login or right to relay. Only
+    /// the enhanced status code tells the two apart.
     fn of(error: smtp::Error) -> Result<Self, smtp::Error> {
-        let text = error.to_string().to_lowercase();
+        let answer = error.to_string();
+        let is_about_mailbox = answer
+            .split_whitespace()
+            .any(|word| BAD_MAILBOX.contains(&word));
+        let is_final = error.is_permanent() && is_about_mailbox;
         let code = error.status().ok_or(error)?;
-        let is_about_sender = text.contains("5.7.") || text.contains("relay not permitted");
-        Ok(match u16::from(code) {
-            550..=553 if !is_about_sender => Self::OfMailbox(code),
-            _ => Self::Other(code),
+        Ok(if is_final {
+            Self::OfMailbox(code)
+        } else {
+            Self::Other(code)
         })
     }
 }
@@ -53,17 +58,38 @@ pub(super) async fn send(
     notification: &Notification,
     mailboxes: &[String],
 ) -> Result<(), Undelivered> {
-    let body = formats::paragraphs(notification, usize::MAX).join("\n\n");
-    let message = message(receiver, notification.title(), body)?;
-    let addresses = mailboxes.iter().map(|it| Ok(mailbox(it)?.email));
-    let addresses = addresses.collect::<Result<Vec<_>, String>>()?;
     let mut connection = connect(receiver).await?;
-    let answers = transfer(&mut connection, &message, &addresses).await;
-    let answers = answers.map_err(explain)?;
+    let takes_utf8 = connection
+        .server_info()
+        .supports_feature(Extension::SmtpUtfEight);
+    let fits = |address: &&String| {
+        takes_utf8 || mailbox(address).is_ok_and(|it| it.email.to_string().is_ascii())
+    };
+    let (mailboxes, unfit): (Vec<_>, Vec<_>) = mailboxes.iter().partition(fits);
+    let mut problems = Vec::from_iter(
+        unfit
+            .iter()
+            .map(|it| format!("takes only ASCII addresses, not {it}")),
+    );
+    let mut answers = Vec::new();
+    if !mailboxes.is_empty() {
+        let body = formats::paragraphs(notification, usize::MAX).join("\n\n");
+        let message = message(
+            receiver,
+            receiver.to.iter().filter(fits),
+            notification.title(),
+            body,
+        )?;
+        let addresses = mailboxes.iter().map(|it| Ok(mailbox(it)?.email));
+        let addresses = addresses.collect::<Result<Vec<_>, String>>()?;
+        answers = transfer(&mut connection, &message, &addresses)
+            .await
+            .map_err(explain)?;
+    }
     drop(tokio::time::timeout(QUIT_TIMEOUT, connection.quit()).await);
 
-    let (mut result, mut problems) = (Undelivered::default(), Vec::new());
-    for (mailbox, answer) in mailboxes.iter().zip(answers) {
+    let mut result = Undelivered::default();
+    for (mailbox, answer) in mailboxes.into_iter().zip(answers) {
         match answer {
             Ok(()) => result.accepted.push(mailbox.clone()),
             Err(Refusal::OfMailbox(code)) => {
@@ -84,17 +110,22 @@ pub(super) async fn send(
 /// Fails unless a message can be made with the addresses of a receiver.
 pub(in crate::features::alerts) fn check_addresses(receiver: &AlertReceiver) -> Result<(), String> {
     if receiver.kind == ReceiverKind::Email {
-        message(receiver, String::new(), String::new())?;
+        message(receiver, &receiver.to, String::new(), String::new())?;
     }
     Ok(())
 }
 
-fn message(receiver: &AlertReceiver, subject: String, body: String) -> Result<Message, String> {
+fn message<'a>(
+    receiver: &AlertReceiver,
+    to: impl IntoIterator<Item = &'a String>,
+    subject: String,
+    body: String,
+) -> Result<Message, String> {
     let mut message = Message::builder()
         .from(mailbox(receiver.from.as_deref().unwrap_or_default())?)
         .subject(subject)
         .message_id(None);
-    for address in &receiver.to {
+    for address in to {
         message = message.to(mailbox(address)?);
     }
     let message = message.singlepart(SinglePart::plain(body));
@@ -230,6 +261,8 @@ fn explain(error: smtp::Error) -> String {
     }
 }
 
+/// The codes of RFC 3463 and RFC 7505 for a mailbox that does not exist, has moved, or is disabled.
+const BAD_MAILBOX: [&str; 6] = ["5.1.1", "5.1.2", "5.1.3", "5.1.6", "5.1.10", "5.2.1"];
 const ADDRESS_ADVICE: &str = "write an address like ops@example.com, or Ops <ops@example.com>";
 const PLAIN: &str = "smtp+plain";
 const QUIT_TIMEOUT: Duration = Duration::from_secs(1);
