@@ -146,6 +146,11 @@ async fn every_call_is_limited_to_what_was_granted() {
     assert!(locked.contains("all = true"), "{locked}");
     refused(service.access().roles().await, "roles");
     refused(service.keyring().status().await, "keyring");
+
+    agent.write("web.env", "MODE=open\n").unwrap();
+    let file = agent.join("web.env");
+    let import = ["import", file.to_str().unwrap(), "--prefix", "web/w"];
+    kvctl(&agent, &import).await.success();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

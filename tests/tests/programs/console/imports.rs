@@ -154,12 +154,14 @@ async fn a_destroyed_secret_does_not_return_unasked_whatever_it_looks_like() {
     admin
         .run(&import)
         .await
-        .fails(2, &["shop/MOTTO", "--secret"]);
+        .fails(2, &["shop/MOTTO", "was destroyed", "--secret"]);
     let propose = format!("change propose --file {} --prefix shop/", path.display());
     admin
         .run(&propose)
         .await
         .fails(2, &["shop/MOTTO", "--secret"]);
+    let proposed = admin.run(&format!("{propose} --secret MOTTO")).await;
+    assert!(proposed.stderr.contains("was destroyed"), "{proposed:?}");
     assert_eq!(forms.value("shop/MOTTO").await, None);
 
     let ran = admin.run(&format!("{import} --plaintext MOTTO")).await;

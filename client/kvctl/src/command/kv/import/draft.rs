@@ -147,19 +147,14 @@ impl Decided {
     /// Warns about everything that is probably a mistake.
     pub(crate) async fn warn(&self, output: &Output, client: &Client) -> Result<(), CommandError> {
         let Self { plan, secrets, .. } = self;
-        let destroyed = secrets::destroyed(client, &self.prefix).await?;
         let plain = plan.changes().iter().filter(|change| {
             change
                 .after
                 .as_ref()
                 .is_some_and(|value| !secrets::is_blank(value))
         });
-        let stored = plain.map(|change| &change.key).chain(secrets);
-        for key in stored.filter(|key| destroyed.contains(*key)) {
-            output.warn(format_args!(
-                "a value of the secret {key} was destroyed; if the file still has that value, this import brings it back"
-            ));
-        }
+        let stored = Vec::from_iter(plain.map(|change| &change.key).chain(secrets));
+        secrets::warn_about_destroyed(output, client, &self.prefix, stored).await?;
         warn_about_plan(output, plan);
         let schemas = Schemas::read_if_allowed(client, &self.prefix).await;
         let written = plan

@@ -168,6 +168,20 @@ impl Secrets {
         keys
     }
 
+    /// Warns of the keys that had a destroyed secret, among these and the plain settings of a document.
+    pub(super) async fn warn_about_destroyed(
+        &self,
+        output: &Output,
+        client: &Client,
+        prefix: &str,
+        plain: &Document,
+    ) -> Result<(), ReadError> {
+        let plain = plain.entries.iter().filter(|it| !is_blank(&it.value));
+        let plain =
+            Vec::from_iter(plain.flat_map(|it| Key::try_from(format!("{prefix}{}", it.key))));
+        warn_about_destroyed(output, client, prefix, self.keys.iter().chain(&plain)).await
+    }
+
     /// The secrets with their keys and types.
     pub(crate) fn into_pairs(self) -> Vec<(Key, Secret)> {
         self.keys.into_iter().zip(self.values).collect()
@@ -182,15 +196,31 @@ pub(super) fn is_blank(value: &Value) -> bool {
 /// The keys below a prefix whose history has a destroyed secret. A file may still have its value, and nothing is left to
 /// compare that with.
 pub(super) async fn destroyed(client: &Client, prefix: &str) -> Result<BTreeSet<Key>, ReadError> {
-    let mut keys = BTreeSet::new();
-    let range = KeyRange::prefix(prefix);
-    for range in client.access().allowed(Capability::Read, range).await? {
-        match client.destroyed_secrets(range).await {
-            Err(ReadError::Refused { reason, .. }) if reason.as_str() == "unimplemented" => {}
-            found => keys.extend(found?),
+    match client.destroyed_secrets(KeyRange::prefix(prefix)).await {
+        Ok(keys) => Ok(BTreeSet::from_iter(keys)),
+        Err(ReadError::Denied { .. }) => Ok(BTreeSet::new()),
+        // A node that is not upgraded yet.
+        Err(ReadError::Refused { reason, .. }) if reason.as_str() == "unimplemented" => {
+            Ok(BTreeSet::new())
         }
+        Err(error) => Err(error),
     }
-    Ok(keys)
+}
+
+/// Warns of each key that gets a value although it had a destroyed secret.
+pub(super) async fn warn_about_destroyed<'a>(
+    output: &Output,
+    client: &Client,
+    prefix: &str,
+    written: impl IntoIterator<Item = &'a Key>,
+) -> Result<(), ReadError> {
+    let destroyed = destroyed(client, prefix).await?;
+    for key in written.into_iter().filter(|key| destroyed.contains(*key)) {
+        output.warn(format_args!(
+            "a value of the secret {key} was destroyed; if the file still has that value, this brings it back"
+        ));
+    }
+    Ok(())
 }
 
 /// Compares in an audited reveal. `false` unless the caller may reveal the key without giving a reason.

@@ -71,8 +71,12 @@ impl FileArguments {
         warn(output, &content);
         let mut document = content.document;
         let secrets = Secrets::take(&mut document, prefix, patterns, output)?;
+        let prefix = import_prefix(prefix);
         secrets
-            .spare(client, &import_prefix(prefix), &mut document, output)
+            .spare(client, &prefix, &mut document, output)
+            .await?;
+        secrets
+            .warn_about_destroyed(output, client, &prefix, &document)
             .await?;
         Ok((document, secrets))
     }

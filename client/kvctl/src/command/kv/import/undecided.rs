@@ -27,6 +27,8 @@ pub(crate) struct Undecided {
     pub(crate) names: Vec<String>,
     /// Those whose keys are secrets now.
     pub(crate) stored_secrets: Vec<String>,
+    /// The keys with the prefix that had a destroyed secret.
+    destroyed: BTreeSet<String>,
 }
 
 impl PlaintextArguments {
@@ -45,17 +47,22 @@ impl Undecided {
         plaintext: &PlaintextArguments,
     ) -> Result<Self, CommandError> {
         let plaintext = plaintext.patterns()?;
+        let prefix = import_prefix(prefix);
+        let destroyed = secrets::destroyed(client, &prefix).await?;
         let mut undecided = Self {
-            prefix: import_prefix(prefix),
+            prefix,
+            destroyed: destroyed
+                .iter()
+                .filter_map(Key::as_str)
+                .map(str::to_owned)
+                .collect(),
             names: Vec::new(),
             stored_secrets: Vec::new(),
         };
-        let destroyed = secrets::destroyed(client, &undecided.prefix).await?;
-        let destroyed = BTreeSet::from_iter(destroyed.iter().filter_map(Key::as_str));
         for parameter in &document.entries {
             let key = format!("{}{}", undecided.prefix, parameter.key);
             let was_secret =
-                destroyed.contains(key.as_str()) && !secrets::is_blank(&parameter.value);
+                undecided.destroyed.contains(&key) && !secrets::is_blank(&parameter.value);
             if plaintext.is_match(&parameter.key)
                 || !(was_secret || looks_secret(&key, &parameter.value))
             {
@@ -123,10 +130,20 @@ impl Undecided {
         }
     }
 
+    /// The key of a name, with the reason if its value does not show it.
+    fn described(&self, name: &str) -> String {
+        let key = format!("{}{name}", self.prefix);
+        if self.destroyed.contains(&key) {
+            format!("{key} (its secret was destroyed)")
+        } else {
+            key
+        }
+    }
+
     /// Names the keys and both ways on. `None`: there are no such keys.
     pub(crate) fn refusal(&self) -> Option<String> {
         let (named, more) = self.names.split_at(self.names.len().min(MAX_NAMED));
-        let keys = Vec::from_iter(named.iter().map(|name| format!("{}{name}", self.prefix)));
+        let keys = Vec::from_iter(named.iter().map(|name| self.described(name)));
         let more = match more.len() {
             0 => String::new(),
             more => format!(", and {more} more"),
