@@ -175,7 +175,7 @@ async fn check_refuses_a_keystore_password_that_java_cannot_read() {
     let (cluster, _) = one_node().await;
     let settings = "[[certificate]]\nname = 'web'\nfolder = 'web'\nfiles = ['pkcs12']\npassword_file = '@DIR@/password'";
     let agent = Agent::new(&cluster, "agent", settings).unwrap();
-    agent.write("password", "changeit\n").unwrap();
+    agent.write("password", "\u{feff}changeit\r\n").unwrap();
     check(&agent).await.success();
     agent.write("password", "pässword\n").unwrap();
     check(&agent).await.fails(1, &["password_file", "ASCII"]);

@@ -437,8 +437,10 @@ pub(crate) fn password_in(path: &Path) -> Result<Zeroizing<String>, CertificateP
 }
 
 fn usable_password(text: &str) -> Result<Zeroizing<String>, CertificateProblem> {
-    // Editors end a file with a line break.
-    let password = text.trim_end_matches(['\r', '\n']);
+    // Editors end a file with a line break, and some begin it with a byte order mark.
+    let password = text
+        .trim_start_matches('\u{feff}')
+        .trim_end_matches(['\r', '\n']);
     if password.is_empty() {
         return Err(CertificateProblem::EmptyPassword);
     }
