@@ -25,6 +25,7 @@ mod pending;
 mod request;
 mod rights;
 mod scan;
+mod seen_rollout;
 mod serve;
 mod server;
 mod state;

@@ -7,24 +7,28 @@ use holdfast_model::rollout::unstaged;
 
 use crate::output::Output;
 
-/// Returns whether it has warned. Says nothing about keys that the caller may not list.
+/// Returns the revision at which the newest of these rollouts has begun, or 0. Says nothing about keys that the caller may not list.
 pub(crate) async fn warn<'a>(
     output: &Output,
     client: &Client,
     written: impl IntoIterator<Item = &'a Key>,
-) -> bool {
+) -> u64 {
     let written = BTreeSet::from_iter(written.into_iter().map(Key::as_bytes));
     let staged = in_rollouts(client, &written).await.unwrap_or_default();
-    for key in &staged {
+    for (key, _) in &staged {
         output.warn(format_args!(
             "a rollout is changing {key}; writing or deleting this key reverts the whole rollout"
         ));
     }
-    !staged.is_empty()
+    let revisions = staged.iter().map(|(_, revision)| *revision);
+    revisions.max().unwrap_or(0)
 }
 
-/// The keys that have the new value of a rollout beside them.
-async fn in_rollouts(client: &Client, keys: &BTreeSet<&[u8]>) -> Result<Vec<Key>, ReadError> {
+/// The keys that have the new value of a rollout beside them, with the revision of that value.
+async fn in_rollouts(
+    client: &Client,
+    keys: &BTreeSet<&[u8]>,
+) -> Result<Vec<(Key, u64)>, ReadError> {
     let Some((first, last)) = keys.first().zip(keys.last()) else {
         return Ok(Vec::new());
     };
@@ -41,11 +45,11 @@ async fn in_rollouts(client: &Client, keys: &BTreeSet<&[u8]>) -> Result<Vec<Key>
         };
         let mut pages = client.pages(range, options);
         while let Some(page) = pages.next().await? {
-            let staged = page
-                .entries
-                .iter()
-                .filter_map(|it| unstaged(it.key.as_bytes()));
-            found.extend(staged.filter(|it| keys.contains(it)).flat_map(Key::new));
+            for entry in &page.entries {
+                let key = unstaged(entry.key.as_bytes()).filter(|it| keys.contains(it));
+                let key = key.and_then(|it| Key::new(it).ok());
+                found.extend(key.map(|key| (key, entry.modified.get())));
+            }
         }
     }
     Ok(found)

@@ -154,7 +154,12 @@ pub(crate) async fn warn_about_refused<'a>(
 }
 
 /// Like [`warn_about_refused`], for the keys of a proposal. Also names those that have changed since.
-pub(crate) async fn warn_about_proposal(output: &Output, client: &Client, change: &ProposedChange) {
+/// Returns the result of [`crate::reverts::warn`].
+pub(crate) async fn warn_about_proposal(
+    output: &Output,
+    client: &Client,
+    change: &ProposedChange,
+) -> u64 {
     for proposed in &change.keys {
         if let Ok(present) = client.get(proposed.key.as_str()).await
             && present.map_or(0, |found| found.entry.modified.get()) != proposed.replaces
@@ -169,7 +174,7 @@ pub(crate) async fn warn_about_proposal(output: &Output, client: &Client, change
     let keys: Vec<_> = keys
         .filter_map(|proposed| Some((Key::new(&proposed.key).ok()?, &proposed.value)))
         .collect();
-    crate::reverts::warn(
+    let rollout = crate::reverts::warn(
         output,
         client,
         Vec::from_iter(keys.iter().map(|(key, _)| key)),
@@ -181,6 +186,7 @@ pub(crate) async fn warn_about_proposal(output: &Output, client: &Client, change
         keys.iter().map(|(key, value)| (key, value.as_ref())),
     )
     .await;
+    rollout
 }
 
 impl Expectation<'_> {

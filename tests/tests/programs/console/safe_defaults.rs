@@ -1,6 +1,6 @@
 //! What the forms for settings store if the operator changes no choice.
 
-use holdfast_client::{Client, Value};
+use holdfast_client::{Client, Key, Value};
 use holdfast_tests::{harness::Cluster, recovery};
 use serde_json::Value as Json;
 
@@ -155,6 +155,15 @@ async fn no_form_reverts_a_rollout_that_its_review_has_not_shown() {
         "octet-stream",
         "timeout=45",
     );
+    let values = vec![(Key::new("shop/timeout").unwrap(), Some(45.into()))];
+    let proposal = client.changes().propose("shop/", values, "").await.unwrap();
+    let proposed = client
+        .get(proposal.clone())
+        .await
+        .unwrap()
+        .unwrap()
+        .entry
+        .modified;
     let new = rollout("shop/timeout", 60);
     client.rollouts().start(new).await.unwrap();
 
@@ -163,12 +172,25 @@ async fn no_form_reverts_a_rollout_that_its_review_has_not_shown() {
     let import = forms.post("import", &format!("plan={plan}"));
     let secret = format!("key=shop/timeout&replaces={revision}&secret=45");
     let secret = forms.send_to("secrets-save", "x-www-form-urlencoded", &secret);
-    for page in [&review, &import, &secret] {
+    let delete = forms.post("delete", &form);
+    let approve = format!("key={proposal}&revision={proposed}");
+    let approve = forms.send_to("changes-approve", "x-www-form-urlencoded", &approve);
+    for page in [&review, &import, &secret, &delete, &approve] {
         assert!(page.contains("reverts the whole rollout"), "{page}");
     }
     assert_eq!(forms.value("shop/timeout").await, Some(30.into()));
 
-    let seen = hidden_field(&review, "reverts");
-    forms.post("save", &format!("{form}&reverts={seen}"));
+    let confirm = |review: &str| {
+        forms.post(
+            "save",
+            &format!("{form}&reverts={}", hidden_field(review, "reverts")),
+        )
+    };
+    client.rollouts().revert("shop/", "").await.unwrap();
+    let next = rollout("shop/timeout", 90);
+    client.rollouts().start(next).await.unwrap();
+    let review = confirm(&review);
+    assert_eq!(forms.value("shop/timeout").await, Some(30.into()));
+    confirm(&review);
     assert_eq!(forms.value("shop/timeout").await, Some(45.into()));
 }

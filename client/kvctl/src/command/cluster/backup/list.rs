@@ -57,10 +57,10 @@ impl List {
         }
         for backup in &all.backups {
             if let Some(why) = &backup.failed_test {
-                let member = &backup.member_name;
+                let (member, name) = (&backup.member_name, &backup.name);
                 session
                     .output
-                    .warn(format_args!("{member}: a test has failed: {why}"));
+                    .warn(format_args!("{member}: a test of {name} has failed: {why}"));
             }
         }
         for problem in &all.problems {

@@ -13,6 +13,7 @@ use crate::{
     console::{
         pages::{Outcome, Reply},
         request::{Link, Request},
+        seen_rollout,
         state::Console,
         view::{Tone, diff::diff, field, keys, shorten, warnings},
     },
@@ -59,8 +60,9 @@ pub(in crate::console::pages) async fn show(console: &Console, request: &Request
     }
     let may_reject = is_open && console.may(Capability::Write, &found.key).await?;
     let output = Output::collecting();
+    let mut rollout = 0;
     if is_open && may_read {
-        schemas::warn_about_proposal(&output, &console.client, change).await;
+        rollout = schemas::warn_about_proposal(&output, &console.client, change).await;
     }
     let is_own = console.operator.lock().identity == found.author;
     let action = |page| Link::key(page, &found.key).with("revision", found.revision.to_string());
@@ -73,7 +75,7 @@ pub(in crate::console::pages) async fn show(console: &Console, request: &Request
         @if is_open && is_own {
             (Tone::Neutral.message("This is your own proposal, so another person has to approve it."))
         } @else if may_approve && may_read {
-            form.actions method="post" action=(action("changes-approve")) { button.primary { "Approve" } }
+            form.actions method="post" action=(action("changes-approve")) { (seen_rollout::field(rollout)) button.primary { "Approve" } }
         }
         @if may_reject {
             form.row method="post" action=(action("changes-reject")) data-keep {
@@ -103,6 +105,8 @@ pub(in crate::console::pages) async fn propose(
 
 pub(in crate::console::pages) async fn approve(console: &Console, request: &Request) -> Outcome {
     let found = find_shown(console, request).await?;
+    let written = Vec::from_iter(found.change.keys.iter().flat_map(|it| Key::new(&it.key)));
+    seen_rollout::check(console, request, written.iter().collect()).await?;
     let revision = console.client.changes().approve(&found).await?;
     Ok(done(&found, format!("Applied at revision {revision}.")))
 }

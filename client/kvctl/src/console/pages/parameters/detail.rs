@@ -9,6 +9,7 @@ use crate::{
         pages::{Outcome, Reply},
         request::{Link, Request},
         rights::KeyRights,
+        seen_rollout,
         state::Console,
         view::{Tone, keys, warnings},
     },
@@ -43,7 +44,7 @@ pub(in crate::console::pages) async fn show(console: &Console, request: &Request
         Tone::Neutral.message("Your roles do not allow listing the versions of this key.")
     };
     let output = Output::collecting();
-    reverts::warn(&output, client, [&key]).await;
+    let rollout = reverts::warn(&output, client, [&key]).await;
     let name = keys::name(key.as_bytes());
     let content = html! {
         div.toolbar {
@@ -51,6 +52,7 @@ pub(in crate::console::pages) async fn show(console: &Console, request: &Request
             @if let Some(revision) = revision.filter(|_| may_delete) {
                 form method="post" action=(Link::key("parameters-delete", &key)) data-confirm={ "Delete " (name) "?" } {
                     input type="hidden" name="revision" value=(revision);
+                    (seen_rollout::field(rollout))
                     button.danger { "Delete" }
                 }
             }
@@ -87,6 +89,7 @@ pub(in crate::console::pages) async fn show(console: &Console, request: &Request
 /// Deletes the key, unless it has changed since the page was shown.
 pub(in crate::console::pages) async fn delete(console: &Console, request: &Request) -> Outcome {
     let key = request.key()?;
+    seen_rollout::check(console, request, vec![&key]).await?;
     let options = DeleteOptions {
         expected: Some(expected(request.required("revision")?)),
         ..DeleteOptions::default()

@@ -14,6 +14,7 @@ use crate::{
         pages::{Outcome, Reply, changes::proposal::propose},
         request::{Link, Request},
         rights::{KeyRights, Way, may_not_write},
+        seen_rollout,
         state::Console,
         view::{Tone, diff::diff, keys, warnings},
     },
@@ -133,8 +134,10 @@ async fn write(
         };
         return propose(console, key, values, secrets, note).await.map(Some);
     }
-    let has_seen_rollout = !request.bytes(REVERTS_FIELD).is_empty();
-    if !has_seen_rollout && reverts::warn(&Output::collecting(), client, [key]).await {
+    if seen_rollout::check(console, request, vec![key])
+        .await
+        .is_err()
+    {
         return Ok(None);
     }
     let saved = if encrypts {
@@ -181,7 +184,7 @@ async fn difference(console: &Console, key: &Key, draft: &mut Draft) -> Outcome 
     let output = Output::collecting();
     schemas.warn_about_unknown(&output, [key]);
     crate::similar_keys::warn(&output, &console.client, [key]).await;
-    let reverts = reverts::warn(&output, &console.client, [key]).await;
+    let rollout = reverts::warn(&output, &console.client, [key]).await;
     if !target.rights.may_read && (current.is_some() || !target.rights.may_list) {
         output.warn("your roles do not allow reading the value that this replaces");
     }
@@ -195,7 +198,7 @@ async fn difference(console: &Console, key: &Key, draft: &mut Draft) -> Outcome 
         warn_about_refused(&output, &console.client, [(key, Some(&value))]).await;
     }
     let offer = html! {
-        @if reverts { input type="hidden" name=(REVERTS_FIELD) value="yes"; }
+        (seen_rollout::field(rollout))
         @if is_offered {
             (Tone::Neutral.message("This looks like a secret. If you encrypt it, services need the right to reveal it."))
             (encryption::choice("Store it", STORE_FIELD))
@@ -340,4 +343,3 @@ async fn schemas(console: &Console, key: &Key) -> Schemas {
 }
 
 const STORE_FIELD: &str = "store";
-const REVERTS_FIELD: &str = "reverts";

@@ -142,6 +142,7 @@ async fn of_asked_reader(
                 td.wrap.faint {
                     @if layer.counts { (Tone::Good.badge(applies)) }
                     @else if layer.applies { "a higher layer takes precedence" }
+                    @else if name == "rollout" && canaries.is_empty() { "for no instance yet" }
                     @else if name == "rollout" { "for " (escape(&canaries.join(", "))) }
                     @else { "for other nodes or roles" }
                 }
