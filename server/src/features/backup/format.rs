@@ -98,7 +98,7 @@ pub(crate) fn write(
     finish().map_err(failed)
 }
 
-/// Reads a backup. Its content is untrusted until [`BackupReader::check`] succeeds.
+/// Reads a backup. Its content is untrusted until `check` succeeds.
 pub struct BackupReader {
     path: PathBuf,
     file: File,
