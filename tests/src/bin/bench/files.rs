@@ -21,7 +21,7 @@ pub(crate) async fn measure() -> anyhow::Result<()> {
         anyhow::Ok(figures::rounded(began.elapsed().as_secs_f64(), "s"))
     };
     let texts: Map<_, _> = (0..100_000)
-        .map(|number| (format!("key{number}"), json!("x".repeat(300))))
+        .map(|number| (format!("text{number}"), json!("x".repeat(300))))
         .collect();
     fs::write(
         cluster.folder().join("first.json"),
