@@ -184,6 +184,10 @@ async fn an_admin_page_stores_a_typed_password_and_shows_findings() {
     let revealed = secrets.reveal("shop/password").await.unwrap();
     assert_eq!(revealed.secret.text(), Ok("hunter2"));
 
+    // Without the feature `alerts`, a new replica has no finding of its own.
+    let reporter = node.client().reporter("web1");
+    let subject = holdfast_client::Subject::config("shop/");
+    reporter.tell(holdfast_client::Report::rejected(subject, 0, 1, "invalid"));
     let has_findings = async {
         loop {
             let findings = node.client().cluster().health().await.unwrap().findings;
