@@ -36,6 +36,8 @@ pub mod limits;
 pub mod member;
 #[doc(hidden)]
 pub mod name;
+#[doc(hidden)]
+pub mod overrides;
 #[cfg(feature = "grpc")]
 pub mod reason;
 pub mod request;

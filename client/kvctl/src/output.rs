@@ -3,10 +3,15 @@
 //! Colours are removed by `anstream` if the stream is not a terminal. Keys, notes and names come from others, so every
 //! line is escaped here: they cannot start a new line or control the terminal.
 
-use std::io::{IsTerminal as _, Write as _};
+use std::{
+    collections::BTreeSet,
+    io::{IsTerminal as _, Write as _},
+    sync::Arc,
+};
 
 use anstyle::{AnsiColor, Style};
 use comfy_table::{ContentArrangement, Table, presets};
+use holdfast_client::kv::Remark;
 use parking_lot::Mutex;
 
 use crate::{
@@ -22,6 +27,7 @@ pub(crate) struct Output {
     terminal: bool,
     /// If present, receives the warnings instead of standard error.
     warnings: Option<Mutex<Vec<String>>>,
+    shown_remarks: Arc<Mutex<BTreeSet<Remark>>>,
 }
 
 pub(crate) const GOOD: Style = AnsiColor::Green.on_default();
@@ -37,7 +43,21 @@ impl Output {
             quiet,
             terminal: std::io::stdout().is_terminal(),
             warnings: None,
+            shown_remarks: Arc::default(),
         }
+    }
+
+    /// Another handle for the same streams.
+    pub(crate) fn share(&self) -> Self {
+        Self {
+            shown_remarks: Arc::clone(&self.shown_remarks),
+            ..Self::new(self.format, self.quiet)
+        }
+    }
+
+    /// Notes that a remark is shown. Returns whether it has not been before.
+    pub(crate) fn is_first_time(&self, remark: &Remark) -> bool {
+        self.shown_remarks.lock().insert(remark.clone())
     }
 
     /// An output that keeps its warnings for [`Self::into_warnings`].
@@ -176,10 +196,8 @@ mod tests {
         let long = "x".repeat(300);
         let shown = |format, terminal| {
             let output = Output {
-                format,
-                quiet: false,
                 terminal,
-                warnings: None,
+                ..Output::new(format, false)
             };
             output.fit(long.clone()).chars().count()
         };

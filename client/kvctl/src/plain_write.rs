@@ -6,15 +6,14 @@ use holdfast_model::layer::split_name;
 use crate::error::CommandError;
 
 /// A key that is about to get a plain value.
-pub(crate) struct PlainWrite<'a> {
-    key: &'a Key,
+pub(crate) struct PlainWrite {
     /// The key that it overrides, and the value of that key.
     overridden: Option<(Key, Value)>,
 }
 
-impl<'a> PlainWrite<'a> {
+impl PlainWrite {
     /// Fails for a new key with a stray `@`, because every reader of its prefix would then reject all changes.
-    pub(crate) async fn check(client: &Client, key: &'a Key) -> Result<Self, CommandError> {
+    pub(crate) async fn check(client: &Client, key: &Key) -> Result<Self, CommandError> {
         let overridden = match overridden_key(key) {
             Ok(Some(base)) => stored(client, &base).await?.map(|value| (base, value)),
             Ok(None) => None,
@@ -25,19 +24,7 @@ impl<'a> PlainWrite<'a> {
                 )));
             }
         };
-        Ok(Self { key, overridden })
-    }
-
-    /// Fails if it overrides a secret.
-    pub(crate) fn check_overrides_no_secret(&self) -> Result<(), CommandError> {
-        match &self.overridden {
-            Some((base, Value::Sealed(_))) => Err(CommandError::failed(format!(
-                "{base} is a secret, and this override would be readable as plaintext; nothing was written. Use \
-                 `kvctl secret put {}`",
-                self.key
-            ))),
-            _ => Ok(()),
-        }
+        Ok(Self { overridden })
     }
 
     /// The key that it overrides, with the type that services expect because of it. `null` tells no type.

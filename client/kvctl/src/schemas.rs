@@ -154,7 +154,7 @@ pub(crate) async fn warn_about_refused<'a>(
 }
 
 /// Like [`warn_about_refused`], for the keys of a proposal. Also names those that have changed since.
-/// Returns the result of [`crate::reverts::warn`].
+/// Returns the result of [`crate::remarks::warn_before`].
 pub(crate) async fn warn_about_proposal(
     output: &Output,
     client: &Client,
@@ -174,7 +174,7 @@ pub(crate) async fn warn_about_proposal(
     let keys: Vec<_> = keys
         .filter_map(|proposed| Some((Key::new(&proposed.key).ok()?, &proposed.value)))
         .collect();
-    let rollout = crate::reverts::warn(
+    let rollout = crate::remarks::warn_before(
         output,
         client,
         Vec::from_iter(keys.iter().map(|(key, _)| key)),

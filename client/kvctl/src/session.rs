@@ -15,7 +15,7 @@ use crate::{
     error::CommandError,
     output::Output,
     prompt::Prompt,
-    renewal,
+    remarks, renewal,
 };
 
 /// What every command uses: global options, output and the connection.
@@ -125,7 +125,9 @@ impl Session {
             client.remember_members(MemberFile::new(&context.cluster, folders));
         }
         self.client.get_or_init(|| client.clone());
-        Ok(client)
+        let output = self.output.share();
+        let client = client.with_remarks(move |remark| remarks::show(&output, &remark));
+        Ok(client.encrypting_overrides())
     }
 
     /// Gives the client a moment to save the members.

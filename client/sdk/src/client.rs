@@ -32,6 +32,7 @@ use crate::{
     ClientOptions, ConnectError, ReadRouting,
     cache::{ReplicaCaches, mark_files::AllMarks},
     coordination::key_watch::ObservedHolds,
+    kv::remark::RemarkListener,
     transport::{
         carrier::{Carrier, InProcess},
         node::{Needs, Node, Nodes, Route},
@@ -50,6 +51,8 @@ pub struct Client {
     inner: Arc<Inner>,
     timeout: Duration,
     pub(crate) ignores_schemas: bool,
+    pub(crate) encrypts_overrides: bool,
+    pub(crate) on_remark: Option<RemarkListener>,
     pub(crate) hidden_records: HiddenRecords,
     pub(crate) skips_refused_secrets: bool,
     pub(crate) has_disposable_caches: bool,
@@ -226,6 +229,8 @@ impl Client {
         Self {
             timeout: inner.options.request_timeout.min(MAX_TIMEOUT),
             ignores_schemas: false,
+            encrypts_overrides: false,
+            on_remark: None,
             skips_refused_secrets: false,
             has_disposable_caches: false,
             hidden_records: HiddenRecords::None,
@@ -264,6 +269,17 @@ impl Client {
     pub fn ignoring_schemas(&self) -> Self {
         Self {
             ignores_schemas: true,
+            ..self.clone()
+        }
+    }
+
+    /// Returns a clone of this client whose secrets also encrypt the plain overrides of their keys, in
+    /// the same revision. For `kvctl`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn encrypting_overrides(&self) -> Self {
+        Self {
+            encrypts_overrides: true,
             ..self.clone()
         }
     }

@@ -23,7 +23,7 @@ pub struct Command {
     pub guard: ::core::option::Option<Guard>,
     #[prost(
         oneof = "command::Body",
-        tags = "10, 11, 12, 13, 14, 20, 21, 22, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 50, 51, 52, 53, 54, 55, 56, 57, 60, 61, 62, 63, 64, 65, 66, 70, 90, 91"
+        tags = "10, 11, 12, 13, 14, 15, 20, 21, 22, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 50, 51, 52, 53, 54, 55, 56, 57, 60, 61, 62, 63, 64, 65, 66, 70, 90, 91"
     )]
     pub body: ::core::option::Option<command::Body>,
 }
@@ -43,6 +43,9 @@ pub mod command {
         Compact(super::Compact),
         #[prost(message, tag = "14")]
         SetRetention(super::SetRetention),
+        /// requires cluster version 6
+        #[prost(message, tag = "15")]
+        ForgetPlain(super::ForgetPlain),
         #[prost(message, tag = "20")]
         LeaseGrant(super::LeaseGrant),
         #[prost(message, tag = "21")]
@@ -425,6 +428,12 @@ pub struct SetRetention {
     pub prefix: ::prost::bytes::Bytes,
     #[prost(message, optional, tag = "2")]
     pub retention: ::core::option::Option<super::super::v1::Retention>,
+}
+/// Prunes the older versions of each key that has plaintext among them.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ForgetPlain {
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeaseGrant {

@@ -58,7 +58,7 @@ pub struct RequestId {
     pub first_incomplete: u64,
 }
 /// Describes the source of a response.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Header {
     #[prost(string, tag = "1")]
     pub cluster: ::prost::alloc::string::String,
@@ -81,6 +81,39 @@ pub struct Header {
     /// During a planned rotation, the generation of the CA from which clients may get new certificates; 0: none.
     #[prost(uint64, tag = "8")]
     pub next_authority: u64,
+    /// What a write does beyond what it names; for Kv.Check, what it would do.
+    #[prost(message, repeated, tag = "9")]
+    pub remarks: ::prost::alloc::vec::Vec<Remark>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Remark {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    #[prost(oneof = "remark::Kind", tags = "2, 3, 4")]
+    pub kind: ::core::option::Option<remark::Kind>,
+}
+/// Nested message and enum types in `Remark`.
+pub mod remark {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Kind {
+        /// a rollout is changing the key, so the write reverts all of it
+        #[prost(message, tag = "2")]
+        RevertsRollout(super::RevertedRollout),
+        /// the key is a plain override of a secret of the write, and is encrypted with it
+        #[prost(bool, tag = "3")]
+        EncryptsOverride(bool),
+        /// the name of a proposal with plaintext for the key; empty: the caller may not list it
+        #[prost(string, tag = "4")]
+        PlainInProposal(::prost::alloc::string::String),
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RevertedRollout {
+    #[prost(string, tag = "1")]
+    pub prefix: ::prost::alloc::string::String,
+    /// the revision
+    #[prost(uint64, tag = "2")]
+    pub started: u64,
 }
 /// A current or older version of a key.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -531,7 +564,7 @@ pub struct PutOperation {
     /// required for sealed values; created by the node that received the request
     #[prost(message, optional, tag = "7")]
     pub seal: ::core::option::Option<Seal>,
-    /// allow a plain value to replace a secret
+    /// allow a plain value to replace or override a secret, also a destroyed one
     #[prost(bool, tag = "8")]
     pub replace_secret: bool,
     /// The plaintext of a secret, as `bytes`. The node that receives the request encrypts it; it never enters the log.
@@ -686,7 +719,7 @@ pub struct DestroyedRequest {
     #[prost(message, optional, tag = "1")]
     pub range: ::core::option::Option<KeyRange>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DestroyedResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
@@ -823,8 +856,14 @@ pub struct CheckRequest {
     /// Instead of `transaction`: the call fails as these would if the caller wrote them one after the other.
     #[prost(message, repeated, tag = "2")]
     pub batches: ::prost::alloc::vec::Vec<TransactRequest>,
+    /// as in SecretTransactRequest
+    #[prost(bool, tag = "3")]
+    pub encrypt_overrides: bool,
+    /// Look for no problems in `transaction`, so that the caller need not be allowed to read its keys.
+    #[prost(bool, tag = "4")]
+    pub only_remarks: bool,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CheckResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
@@ -832,14 +871,14 @@ pub struct CheckResponse {
     #[prost(string, repeated, tag = "2")]
     pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ApproveResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
     #[prost(uint64, tag = "2")]
     pub revision: u64,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RollbackResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
@@ -860,7 +899,7 @@ pub struct CompactRequest {
     #[prost(uint64, tag = "2")]
     pub revision: u64,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CompactResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
@@ -887,7 +926,7 @@ pub struct SetRetentionRequest {
     #[prost(message, optional, tag = "3")]
     pub retention: ::core::option::Option<Retention>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SetRetentionResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
@@ -2444,7 +2483,7 @@ pub struct LeaseGrantRequest {
     #[prost(uint64, tag = "3")]
     pub ttl_ms: u64,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LeaseGrantResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
@@ -2460,7 +2499,7 @@ pub struct LeaseRevokeRequest {
     #[prost(uint64, tag = "2")]
     pub lease: u64,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LeaseRevokeResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
@@ -2475,7 +2514,7 @@ pub struct LeaseKeepAliveRequest {
     #[prost(uint64, tag = "1")]
     pub lease: u64,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LeaseKeepAliveResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
@@ -2492,7 +2531,7 @@ pub struct LeaseTimeToLiveRequest {
     #[prost(bool, tag = "2")]
     pub keys: bool,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LeaseTimeToLiveResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
@@ -2508,7 +2547,7 @@ pub struct LeaseTimeToLiveResponse {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeaseListRequest {}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LeaseListResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
@@ -3129,7 +3168,7 @@ pub struct LockAcquireRequest {
     #[prost(bool, tag = "4")]
     pub wait: bool,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LockAcquireResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
@@ -3153,7 +3192,7 @@ pub struct LockReleaseRequest {
     #[prost(uint64, tag = "4")]
     pub token: u64,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LockReleaseResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
@@ -3172,7 +3211,7 @@ pub struct CampaignRequest {
     #[prost(message, optional, tag = "4")]
     pub value: ::core::option::Option<Value>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CampaignResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
@@ -3194,7 +3233,7 @@ pub struct ProclaimRequest {
     #[prost(message, optional, tag = "5")]
     pub value: ::core::option::Option<Value>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ProclaimResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
@@ -4338,7 +4377,7 @@ pub struct CreateTokenRequest {
     #[prost(string, tag = "4")]
     pub name: ::prost::alloc::string::String,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CreateTokenResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
@@ -4400,7 +4439,7 @@ pub struct PromoteRequest {
     #[prost(uint64, tag = "2")]
     pub id: u64,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PromoteResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
@@ -4412,7 +4451,7 @@ pub struct DemoteRequest {
     #[prost(uint64, tag = "2")]
     pub id: u64,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DemoteResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
@@ -4528,7 +4567,7 @@ pub struct DestroyedSecret {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AuthorityStatusRequest {}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AuthorityStatusResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
@@ -4544,7 +4583,7 @@ pub struct ReplaceAuthorityRequest {
     #[prost(message, optional, tag = "1")]
     pub request: ::core::option::Option<RequestId>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReplaceAuthorityResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
@@ -4563,7 +4602,7 @@ pub struct RetireAuthorityRequest {
     #[prost(enumeration = "Intent", tag = "3")]
     pub intent: i32,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RetireAuthorityResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
@@ -4576,7 +4615,7 @@ pub struct TransferLeaderRequest {
     #[prost(uint64, tag = "1")]
     pub to: u64,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TransferLeaderResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
@@ -5765,7 +5804,7 @@ pub struct InitRecoveryRequest {
     #[prost(bytes = "bytes", optional, tag = "6")]
     pub replaces: ::core::option::Option<::prost::bytes::Bytes>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct InitRecoveryResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
@@ -5774,7 +5813,7 @@ pub struct InitRecoveryResponse {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChallengeRecoveryRequest {}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ChallengeRecoveryResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
@@ -5804,7 +5843,7 @@ pub struct VerifyRecoveryRequest {
     #[prost(bytes = "bytes", tag = "3")]
     pub proof: ::prost::bytes::Bytes,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct VerifyRecoveryResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
@@ -5816,7 +5855,7 @@ pub struct RotateRequest {
     #[prost(string, tag = "2")]
     pub reason: ::prost::alloc::string::String,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RotateResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
@@ -6455,8 +6494,11 @@ pub struct SecretPutRequest {
     /// untyped: that of the present secret, if the plaintext fits it
     #[prost(enumeration = "SecretType", tag = "8")]
     pub secret_type: i32,
+    /// as in SecretTransactRequest
+    #[prost(bool, tag = "9")]
+    pub encrypt_overrides: bool,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SecretPutResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
@@ -6473,6 +6515,10 @@ pub struct SecretTransactRequest {
     /// follow the operations of `then`
     #[prost(message, repeated, tag = "2")]
     pub secrets: ::prost::alloc::vec::Vec<SecretValue>,
+    /// Also encrypt the plain overrides of these keys, in the same revision. A key does not become a secret unless the caller may
+    /// write all of them. Their results follow the others.
+    #[prost(bool, tag = "3")]
+    pub encrypt_overrides: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 #[prost(skip_debug)]
@@ -6640,14 +6686,73 @@ pub struct SecretDestroyRequest {
     /// for a version of a named key, or a private key of a certificate, that is in use
     #[prost(enumeration = "Intent", tag = "5")]
     pub intent: i32,
+    #[prost(enumeration = "OverrideChoice", tag = "6")]
+    pub overrides: i32,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SecretDestroyResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
-    /// number of destroyed versions
+    /// number of destroyed versions of the key itself
     #[prost(uint64, tag = "2")]
     pub destroyed: u64,
+    /// The overrides that have lost a version, and those that still exist. Only those that the caller may list or reveal.
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    pub destroyed_overrides: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    #[prost(bytes = "bytes", repeated, tag = "4")]
+    pub kept_overrides: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ForgetHistoryRequest {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ForgetHistoryResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<Header>,
+    /// number of keys that had plain versions
+    #[prost(uint64, tag = "2")]
+    pub keys: u64,
+    /// number of removed proposals
+    #[prost(uint64, tag = "3")]
+    pub proposals: u64,
+}
+/// What a destruction does to the overrides of its key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum OverrideChoice {
+    /// Destroy their versions that have a destroyed value. Like ASK, unless the caller may reveal the key and its overrides.
+    Compare = 0,
+    /// all their versions
+    Destroy = 1,
+    Keep = 2,
+    /// refuse if there are any
+    Ask = 3,
+}
+impl OverrideChoice {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Compare => "OVERRIDE_CHOICE_COMPARE",
+            Self::Destroy => "OVERRIDE_CHOICE_DESTROY",
+            Self::Keep => "OVERRIDE_CHOICE_KEEP",
+            Self::Ask => "OVERRIDE_CHOICE_ASK",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "OVERRIDE_CHOICE_COMPARE" => Some(Self::Compare),
+            "OVERRIDE_CHOICE_DESTROY" => Some(Self::Destroy),
+            "OVERRIDE_CHOICE_KEEP" => Some(Self::Keep),
+            "OVERRIDE_CHOICE_ASK" => Some(Self::Ask),
+            _ => None,
+        }
+    }
 }
 /// Generated client implementations.
 #[cfg(feature = "grpc")]
@@ -6911,6 +7016,32 @@ pub mod secrets_client {
                 .insert(GrpcMethod::new("holdfast.v1.Secrets", "Destroy"));
             self.inner.unary(req, path, codec).await
         }
+        /// Removes the history of a secret, and of each override, if it has plaintext. Also removes the proposals with plaintext for
+        /// them. Requires cluster version 6.
+        pub async fn forget_history(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ForgetHistoryRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ForgetHistoryResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Secrets/ForgetHistory",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Secrets", "ForgetHistory"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -6979,6 +7110,15 @@ pub mod secrets_server {
             request: tonic::Request<super::SecretDestroyRequest>,
         ) -> std::result::Result<
             tonic::Response<super::SecretDestroyResponse>,
+            tonic::Status,
+        >;
+        /// Removes the history of a secret, and of each override, if it has plaintext. Also removes the proposals with plaintext for
+        /// them. Requires cluster version 6.
+        async fn forget_history(
+            &self,
+            request: tonic::Request<super::ForgetHistoryRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ForgetHistoryResponse>,
             tonic::Status,
         >;
     }
@@ -7369,6 +7509,51 @@ pub mod secrets_server {
                     };
                     Box::pin(fut)
                 }
+                "/holdfast.v1.Secrets/ForgetHistory" => {
+                    #[allow(non_camel_case_types)]
+                    struct ForgetHistorySvc<T: Secrets>(pub Arc<T>);
+                    impl<
+                        T: Secrets,
+                    > tonic::server::UnaryService<super::ForgetHistoryRequest>
+                    for ForgetHistorySvc<T> {
+                        type Response = super::ForgetHistoryResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ForgetHistoryRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Secrets>::forget_history(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ForgetHistorySvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 _ => {
                     Box::pin(async move {
                         let mut response = http::Response::new(
@@ -7500,7 +7685,7 @@ pub struct CertificateVersionRequest {
     #[prost(bool, tag = "6")]
     pub reuse_retired: bool,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CertificateResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
@@ -9088,7 +9273,7 @@ pub struct RoleSetRequest {
     #[prost(bool, tag = "3")]
     pub only_new: bool,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RoleSetResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
@@ -9110,7 +9295,7 @@ pub struct RoleRemoveRequest {
     #[prost(string, tag = "2")]
     pub name: ::prost::alloc::string::String,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RoleRemoveResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
@@ -9136,7 +9321,7 @@ pub struct GrantChangeRequest {
     #[prost(string, repeated, tag = "4")]
     pub remove: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GrantChangeResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
@@ -9167,7 +9352,7 @@ pub struct IdentityIssueRequest {
     #[prost(enumeration = "Renewal", tag = "5")]
     pub renewal: i32,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct IdentityIssueResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
@@ -9186,7 +9371,7 @@ pub struct IdentityRenewRequest {
     #[prost(bool, tag = "1")]
     pub stored: bool,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct IdentityRenewResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
@@ -9206,7 +9391,7 @@ pub struct CertificateRevokeRequest {
     #[prost(fixed64, tag = "3")]
     pub id: u64,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CertificateRevokeResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
@@ -9219,7 +9404,7 @@ pub struct TokenCreateRequest {
     #[prost(uint64, tag = "2")]
     pub ttl_ms: u64,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TokenCreateResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
@@ -9248,7 +9433,7 @@ pub struct TokenRevokeRequest {
     #[prost(fixed64, tag = "2")]
     pub id: u64,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TokenRevokeResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
@@ -9297,14 +9482,14 @@ pub struct WaitingRequest {
     #[prost(fixed64, tag = "3")]
     pub key: u64,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WaitingResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SignOutRequest {}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SignOutResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
@@ -9316,7 +9501,7 @@ pub struct IdentityRevokeRequest {
     #[prost(string, tag = "2")]
     pub identity: ::prost::alloc::string::String,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct IdentityRevokeResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
@@ -11158,7 +11343,7 @@ pub struct OfferKeyRequest {
     #[prost(bool, tag = "8")]
     pub lacks_secret: bool,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct OfferKeyResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
@@ -11349,7 +11534,7 @@ pub struct FleetForgetRequest {
     #[prost(message, optional, tag = "6")]
     pub request: ::core::option::Option<RequestId>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FleetForgetResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
@@ -11358,7 +11543,7 @@ pub struct FleetForgetResponse {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FleetAdministratorsRequest {}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FleetAdministratorsResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
@@ -12324,7 +12509,7 @@ pub struct CreateBackupRequest {
     #[prost(bool, tag = "2")]
     pub copy: bool,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CreateBackupResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
@@ -12358,7 +12543,7 @@ pub struct VerifyBackupRequest {
     #[prost(bool, tag = "3")]
     pub drill: bool,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct VerifyBackupResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,

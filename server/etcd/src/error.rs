@@ -92,6 +92,14 @@ pub(super) fn permission_denied() -> Status {
     Status::new(Code::PermissionDenied, PERMISSION_DENIED)
 }
 
+/// Plaintext for a secret. etcd has no such error, and its clients show the text.
+fn is_secret(why: &str) -> Status {
+    Status::new(
+        Code::PermissionDenied,
+        format!("{PERMISSION_DENIED}: {why}"),
+    )
+}
+
 /// Access denied. Clients match the text, so the details are in the metadata.
 pub(super) fn denied(denied: &Denied) -> Status {
     let mut status = permission_denied();
@@ -112,7 +120,7 @@ pub(super) fn failed(failure: Failure) -> Status {
     };
     match status.code() {
         _ if status::Reason::TooLarge.is_of(&status) => too_large(),
-        _ if status::Reason::IsSecret.is_of(&status) => permission_denied(),
+        _ if status::Reason::IsSecret.is_of(&status) => is_secret(status.message()),
         Code::Unavailable => no_leader(),
         Code::Aborted | Code::DeadlineExceeded => timed_out(),
         // A rule or a schema is broken. etcd has no such error, and its clients show the text.
@@ -188,7 +196,7 @@ fn refused(refusal: &Refusal) -> Status {
         Reason::StateFull => no_space(),
         Reason::TooLarge if refusal.is_about_reply_size() => response_too_large(refusal),
         Reason::TooLarge => too_large(),
-        Reason::IsSecret => permission_denied(),
+        Reason::IsSecret => is_secret(&format!("{refusal}; use `kvctl secret put`")),
         Reason::TooMany | Reason::TooManySessions => too_many_requests(),
         _ => Status::new(Code::InvalidArgument, refusal.to_string()),
     }

@@ -4,7 +4,7 @@
 //! cannot express one. It checks, in this order:
 //!
 //! 1. the rights of the [`Actor`];
-//! 2. the values: JSON is valid, and no plaintext replaces a secret. Secrets are encrypted;
+//! 2. the values: JSON is valid, and no plaintext replaces or overrides a secret. Secrets are encrypted;
 //! 3. if the change may touch a record or a configuration with a schema, its result: it is applied to a copy of the state,
 //!    and each feature [reviews](review) what has changed.
 //!
@@ -21,8 +21,10 @@
 
 mod audited;
 mod change;
+mod overrides;
 mod proposal;
 pub mod records;
+pub mod remarks;
 pub mod review;
 mod secrets;
 mod steps;
@@ -30,7 +32,7 @@ mod values;
 
 use std::{sync::Arc, time::Instant};
 
-use holdfast_core::{Reply, State, access::Capability};
+use holdfast_core::{Guard, Reply, State, access::Capability};
 use holdfast_model::{certificate::CertificateName, record::Record, rollout};
 use holdfast_proto::{Backoff, Key, KeyRange, log, v1};
 use tonic::Status;
@@ -39,6 +41,7 @@ use self::review::Verdict;
 pub use self::{
     change::{Change, Step},
     proposal::{Body, Failure},
+    values::refuse_plaintext,
 };
 use crate::{
     access::{Caller, Denied},
@@ -56,6 +59,10 @@ pub struct Write {
     pub note: String,
     /// Write what a service does not accept. The note then says so.
     pub ignores_schemas: bool,
+    /// Also encrypt the plain overrides of its secrets.
+    pub encrypts_overrides: bool,
+    /// What the change was derived from. If that has changed, it is refused as outdated.
+    pub derived_from: Option<Box<Guard>>,
 }
 
 /// Whose rights a write needs.
@@ -85,6 +92,8 @@ impl Write {
             request: None,
             note: String::new(),
             ignores_schemas: false,
+            encrypts_overrides: false,
+            derived_from: None,
         }
     }
 
@@ -160,7 +169,7 @@ impl Write {
             request: self.request,
             author: self.actor.author().to_owned(),
             note: self.note,
-            guard: None,
+            guard: self.derived_from.map(|guard| (*guard).into()),
             body: Some(self.change.into_wire()),
         }
     }
@@ -269,7 +278,7 @@ impl NodeContext {
     pub async fn admit(&self, write: &Write, deadline: Instant) -> Result<(), Failure> {
         let check = |state: &State| -> Result<(), Failure> {
             write.check_access(state)?;
-            Ok(values::check_secrets(state, &write.change)?)
+            Ok(values::check_secrets(state, write)?)
         };
         if self.read(check).is_ok() {
             return Ok(());

@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use holdfast_core::{COMMANDS_VERSION, State};
-use holdfast_proto::{limits, log::v1 as log, v1};
+use holdfast_proto::{log::v1 as log, v1};
 use tonic::Status;
 
 use crate::{
@@ -15,7 +15,7 @@ use crate::{
 
 /// The version of the previous release. Its nodes are the oldest that [get entries](crate::identity::tls::release), so the
 /// commands of this version need no further check.
-pub const MIN_VERSION: u32 = 4;
+pub const MIN_VERSION: u32 = 5;
 
 /// Raises the version as far as the members allow.
 pub async fn raise(context: &NodeContext, deadline: Instant) -> Result<(), Status> {
@@ -47,24 +47,19 @@ pub async fn until_writable(context: &NodeContext, deadline: Instant) -> Result<
     Ok(())
 }
 
-/// Refuses a transaction that needs a later version, because an older member would stop at its entry.
-pub(crate) async fn admit_transaction(
+/// Refuses `what` before the cluster has the `needed` version, because an older member would stop at its entry.
+pub async fn require(
     context: &NodeContext,
     needed: u32,
+    what: &str,
     deadline: Instant,
 ) -> Result<(), Status> {
-    let is_reached = || context.read(State::cluster_version) >= needed;
-    if is_reached() {
+    context.barrier(deadline).await?;
+    if context.read(State::cluster_version) >= needed {
         return Ok(());
     }
-    Box::pin(context.barrier(deadline)).await?;
-    if is_reached() {
-        return Ok(());
-    }
-    Err(Reason::TooLarge.status(format!(
-        "until the cluster has version {needed}, a transaction has at most {} operations, and cannot compare all keys without a \
-         lease; nothing was changed; split it, or upgrade all nodes",
-        limits::TRANSACTION_OPERATIONS
+    Err(Reason::NotPossible.status(format!(
+        "{what} needs cluster version {needed}; nothing was changed; upgrade all nodes, and retry"
     )))
 }
 

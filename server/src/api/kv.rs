@@ -7,7 +7,7 @@ use std::{sync::Arc, time::Instant};
 
 use holdfast_kernel::{
     access::Caller,
-    admission::{Actor, Body, Change, Write, review},
+    admission::{Actor, Body, Change, Write, remarks, review},
     api::{convert::unexpected, history, request::unpack, rollback},
     context::NodeContext,
     status::Reason,
@@ -36,6 +36,7 @@ impl KvService {
     async fn rehearse(
         &self,
         batches: Vec<v1::TransactRequest>,
+        encrypts_overrides: bool,
         caller: &Caller,
         deadline: Instant,
     ) -> Result<(), Status> {
@@ -48,6 +49,7 @@ impl KvService {
             refuse_sealed(&transaction)?;
             writes.push(Write {
                 ignores_schemas: batch.ignore_schemas,
+                encrypts_overrides,
                 ..Write::new(Actor::Client(caller.clone()), Change::Transact(transaction))
             });
         }
@@ -94,12 +96,13 @@ impl Kv for KvService {
             ignores_schemas: request.ignore_schemas,
             ..Write::new(Actor::Client(caller), Change::Put(put))
         };
+        let remarks = self.context.remarks(&write);
         let reply = self.context.write(write, deadline).await?.into_wire();
         let Some(reply::Body::Put(result)) = reply.body else {
             return Err(unexpected());
         };
         Ok(Response::new(v1::PutResponse {
-            header: self.context.header(reply.revision),
+            header: self.context.header_with(reply.revision, remarks),
             revision: reply.revision,
             previous: result.previous,
         }))
@@ -124,12 +127,13 @@ impl Kv for KvService {
             ignores_schemas: request.ignore_schemas,
             ..Write::new(Actor::Client(caller), Change::Delete(delete))
         };
+        let remarks = self.context.remarks(&write);
         let reply = self.context.write(write, deadline).await?.into_wire();
         let Some(reply::Body::Delete(result)) = reply.body else {
             return Err(unexpected());
         };
         Ok(Response::new(v1::DeleteResponse {
-            header: self.context.header(reply.revision),
+            header: self.context.header_with(reply.revision, remarks),
             revision: if result.deleted == 0 {
                 0
             } else {
@@ -205,11 +209,8 @@ impl Kv for KvService {
         request: Request<v1::ApproveRequest>,
     ) -> Result<Response<v1::ApproveResponse>, Status> {
         let (request, caller, deadline) = unpack(request);
-        let revision = proposals::approve(&self.context, request, &caller, deadline).await?;
-        Ok(Response::new(v1::ApproveResponse {
-            header: self.context.header(revision),
-            revision,
-        }))
+        let response = proposals::approve(&self.context, request, &caller, deadline).await?;
+        Ok(Response::new(response))
     }
 
     async fn check(
@@ -218,14 +219,31 @@ impl Kv for KvService {
     ) -> Result<Response<v1::CheckResponse>, Status> {
         let (request, caller, deadline) = unpack(request);
         if !request.batches.is_empty() {
-            self.rehearse(request.batches, &caller, deadline).await?;
+            self.rehearse(
+                request.batches,
+                request.encrypt_overrides,
+                &caller,
+                deadline,
+            )
+            .await?;
         }
         let transaction = request.transaction.unwrap_or_default();
         refuse_sealed(&transaction)?;
-        let write = Write::new(Actor::Client(caller), Change::Transact(transaction));
-        let problems = self.context.preview(write, deadline).await?;
+        let write = Write {
+            encrypts_overrides: request.encrypt_overrides,
+            ..Write::new(Actor::Client(caller), Change::Transact(transaction))
+        };
+        let problems = if request.only_remarks {
+            self.context.barrier(deadline).await?;
+            Vec::new()
+        } else {
+            self.context.preview(write.clone(), deadline).await?
+        };
+        let state = self.context.replica.store().view();
+        let revision = state.revision();
+        let remarks = history::on_blocking_thread(move || Ok(remarks::of_write(&state, &write)));
         Ok(Response::new(v1::CheckResponse {
-            header: self.context.header_now(),
+            header: self.context.header_with(revision, remarks.await?),
             problems,
         }))
     }
@@ -296,12 +314,15 @@ pub(super) async fn transact(
     write: Write,
     deadline: Instant,
 ) -> Result<v1::TransactResponse, Status> {
+    let if_held = context.remarks(&write);
+    let otherwise = context.remarks_on_other_branch(&write);
     let reply = context.write(write, deadline).await?.into_wire();
     let Some(reply::Body::Transact(result)) = reply.body else {
         return Err(unexpected());
     };
+    let remarks = if result.succeeded { if_held } else { otherwise };
     Ok(v1::TransactResponse {
-        header: context.header(reply.revision),
+        header: context.header_with(reply.revision, remarks),
         revision: reply.revision,
         result: Some(result),
     })

@@ -2,8 +2,11 @@
 //!
 //! Raft, the log, snapshots and other nodes see only ciphertext. Each reveal is in the audit log before it is answered.
 
+mod destroy;
 mod folder;
 mod folder_history;
+mod forget;
+mod overrides;
 mod staged;
 
 use std::{sync::Arc, time::Instant};
@@ -11,7 +14,7 @@ use std::{sync::Arc, time::Instant};
 use holdfast_core::{State, ValueLocation, VersionId, VersionMeta};
 use holdfast_kernel::{
     access::{Caller, Permit},
-    admission::{Actor, Change, Failure, Write},
+    admission::{Actor, Change, Write},
     api::{convert, history, range_write::as_secret, request::unpack, transaction::step},
     audit::{Entry, action},
     context::{
@@ -19,21 +22,17 @@ use holdfast_kernel::{
         deadline::{self, pause},
     },
     keyring::envelopes::{self, OPENS_SOON},
-    status::{self, Reason, invalid},
+    status::{self, Reason},
 };
-use holdfast_model::certificate;
 use holdfast_proto::{
     Key, Revision, Value,
-    log::v1::{self as log, reply},
+    log::v1 as log,
     v1::{self, operation::Operation as Kind, secrets_server::Secrets},
 };
 use holdfast_seal::{SecretBytes, envelope};
 use tonic::{Request, Response, Status};
 
-use crate::{
-    api::kv,
-    features::{apps, certificates::copies, transit},
-};
+use crate::api::kv;
 
 /// Implements `holdfast.v1.Secrets`.
 pub(crate) struct SecretsService {
@@ -73,8 +72,13 @@ impl Secrets for SecretsService {
             request: request.request,
             note: request.note,
             ignores_schemas: request.ignore_schemas,
-            ..Write::new(Actor::Client(caller), Change::Put(put))
+            encrypts_overrides: request.encrypt_overrides,
+            ..Write::new(Actor::Client(caller.clone()), Change::Put(put))
         };
+        let mut remarks = self.context.remarks(&write);
+        if request.encrypt_overrides {
+            remarks.extend(forget::remarks(&self.context, &caller, &key).await?);
+        }
         let (reply, version) = self.context.write_secrets(write, deadline).await?;
         let revision = reply.revision;
         // A repeated request receives its first result, for another version.
@@ -83,7 +87,7 @@ impl Secrets for SecretsService {
                 .read(|state| state.sealed_version(key.as_bytes(), revision))
         });
         Ok(Response::new(v1::SecretPutResponse {
-            header: self.context.header(revision),
+            header: self.context.header_with(revision, remarks),
             revision,
             version: made.map_or(version, |made| made.version),
         }))
@@ -110,6 +114,7 @@ impl Secrets for SecretsService {
             request: plain.request,
             note: plain.note,
             ignores_schemas: plain.ignore_schemas,
+            encrypts_overrides: request.encrypt_overrides,
             ..Write::new(Actor::Client(caller), Change::Transact(transaction))
         };
         let response = kv::transact(&self.context, write, deadline).await?;
@@ -201,59 +206,17 @@ impl Secrets for SecretsService {
         request: Request<v1::SecretDestroyRequest>,
     ) -> Result<Response<v1::SecretDestroyResponse>, Status> {
         let (request, caller, deadline) = unpack(request);
-        let intent = request.intent();
-        let key = convert::key(request.key)?;
-        let owner = certificate::of_part(&key).filter(|_| certificate::is_private_key(&key));
-        let owner = owner.map(|(name, _)| name);
-        let write = Write {
-            request: request.request,
-            note: request.note,
-            ..Write::new(
-                Actor::Client(caller),
-                Change::Destroy(key.clone(), request.revision, intent),
-            )
-        };
-        // The steps before the destruction must not take place if a rule refuses it.
-        self.context.barrier(deadline).await?;
-        self.context.admit(&write, deadline).await?;
-        match self.context.rehearse(&write).await {
-            Ok(()) => {
-                transit::note_destruction(&self.context, &key, deadline).await?;
-                apps::destroy_copies(&self.context, &write, deadline).await?;
-            }
-            Err(Failure::Refused(_)) => {}
-            Err(failure) => return Err(failure.into()),
-        }
-        // First, so that a repeated request completes an interrupted one.
-        let staged = staged::destroy_copies(&self.context, &write, deadline).await?;
-        let reply = self.context.write(write, deadline).await;
-        // Also if nothing was left here, so that a repeated request completes an interrupted one.
-        if let (Some(name), Ok(_) | Err(Failure::Refused(_))) = (owner, &reply) {
-            self.context.barrier(deadline).await?;
-            copies::destroy(&self.context, name.range(), deadline).await?;
-        }
-        // The key itself has no secret if its proposal was rejected.
-        if staged > 0
-            && matches!(&reply, Err(Failure::Refused(it)) if it.reason == holdfast_core::Reason::KeyMissing)
-        {
-            return Ok(Response::new(v1::SecretDestroyResponse {
-                header: self.context.header_now(),
-                destroyed: staged,
-            }));
-        }
-        let reply = reply?.into_wire();
-        let destroyed = match reply.body {
-            Some(reply::Body::Delete(result)) => result.deleted,
-            _ => {
-                return Err(invalid(
-                    "this request id was already used for another kind of request",
-                ));
-            }
-        };
-        Ok(Response::new(v1::SecretDestroyResponse {
-            header: self.context.header(reply.revision),
-            destroyed,
-        }))
+        let response = destroy::destroy(&self.context, request, &caller, deadline).await?;
+        Ok(Response::new(response))
+    }
+
+    async fn forget_history(
+        &self,
+        request: Request<v1::ForgetHistoryRequest>,
+    ) -> Result<Response<v1::ForgetHistoryResponse>, Status> {
+        let (request, caller, deadline) = unpack(request);
+        let response = forget::forget(&self.context, request, &caller, deadline).await?;
+        Ok(Response::new(response))
     }
 }
 

@@ -138,7 +138,10 @@ fn perform(
     effects: &mut Effects,
 ) -> Result<ReplyBody, Refusal> {
     let spared = match command.guard {
-        Some(guard) => guard.check(state)?,
+        Some(guard) => {
+            guard.check(state)?;
+            guard.into_spared()
+        }
         None => Spared::default(),
     };
     work::check(state, &command.body, &spared)?;
@@ -182,6 +185,12 @@ fn perform(
         }
         Body::SetRetention { prefix, retention } => {
             state.policies.set(prefix, retention)?;
+            Ok(ReplyBody::Done)
+        }
+        Body::ForgetPlain(keys) => {
+            for key in &keys {
+                retention::forget_plain(state, key, effects);
+            }
             Ok(ReplyBody::Done)
         }
         Body::LeaseGrant { lease, ttl_ms } => {

@@ -189,6 +189,8 @@ pub enum Body {
         /// The new wrapped keys. Versions without a wrapped key are skipped.
         wraps: Vec<(VersionId, Bytes)>,
     },
+    /// Prunes the older versions of each key that has plaintext among them. Creates no revision.
+    ForgetPlain(Vec<Key>),
     /// Destroys versions of a secret permanently.
     SecretDestroy {
         /// The key of the secret.

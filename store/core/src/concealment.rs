@@ -1,7 +1,8 @@
 //! Which versions are served as secrets.
 //!
-//! A plain version that a secret has followed is served as a secret, because it may be the same password. The rule is derived
-//! from the history, so it stores and erases nothing. It never applies to a current version, and no command depends on it.
+//! A plain version that a secret has followed is served as a secret, because it may be the same password. For an override or a
+//! staged value, that may also be a secret of its setting. The rule is derived from the history, so it stores and erases nothing.
+//! It never applies to a current version, and no command depends on it.
 
 use std::sync::Arc;
 
@@ -12,6 +13,7 @@ use crate::{
     Digest, State,
     entry::{Entry, VersionMeta},
     recent::{Change, ChangeEvent},
+    secrecy,
 };
 
 impl State {
@@ -28,8 +30,7 @@ impl State {
         let (key, revision) = (key.as_bytes(), version.revision);
         let is_followed = |key: &[u8]| self.newest_secret(key) > revision.get();
         let is_current = || self.get(key).is_some_and(|it| it.meta.revision == revision);
-        let is_ended_copy = || key.strip_suffix(STAGED).is_some_and(is_followed) && !is_current();
-        is_followed(key) || is_ended_copy()
+        secrecy::with_settings(key).any(is_followed) && !is_current()
     }
 
     /// Whether two versions of a key are known to have the same value. Otherwise a writer could test guesses of a concealed one.
@@ -50,7 +51,7 @@ impl State {
             entries.any(|entry| self.is_concealed(&event.key, &entry.meta))
         };
         // Watchers that keep up must not visit the events of every change.
-        let may_be_followed = change.revision.get() <= self.recent.newest_conversion;
+        let may_be_followed = change.revision.get() <= self.recent.newest_concealment;
         if !may_be_followed || !change.events.iter().any(has_concealed) {
             return change;
         }
@@ -88,6 +89,3 @@ fn placeholder(meta: &VersionMeta) -> Entry {
         }),
     }
 }
-
-/// Ends the key at which a rollout keeps the new value of the key before it.
-const STAGED: &[u8] = b"@role:rollout";

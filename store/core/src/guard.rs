@@ -43,7 +43,13 @@ impl Guard {
         }
     }
 
-    pub(crate) fn check(self, state: &State) -> Result<Spared, Refusal> {
+    /// The ranges that must stay as they are.
+    pub fn ranges(&self) -> impl Iterator<Item = &KeyRange> {
+        self.unchanged.iter().map(|(range, _)| range)
+    }
+
+    /// Fails if one of them has changed.
+    pub fn check(&self, state: &State) -> Result<(), Refusal> {
         let is_unchanged = |(range, keys): &(KeyRange, u64)| {
             let count = state.range(range).try_fold(0, |count, (_, entry)| {
                 (entry.meta.revision.get() <= self.revision).then_some(count + 1)
@@ -51,10 +57,14 @@ impl Guard {
             count == Some(*keys)
         };
         if self.unchanged.iter().all(is_unchanged) {
-            Ok(self.spared)
+            Ok(())
         } else {
             Err(Cause::GuardOutdated.into())
         }
+    }
+
+    pub(crate) fn into_spared(self) -> Spared {
+        self.spared
     }
 }
 

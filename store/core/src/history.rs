@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_proto::{Key, KeyRange, Revision};
+use holdfast_proto::{Key, KeyRange, Revision, ValueKind};
 
 use crate::{
     State,
@@ -64,6 +64,18 @@ impl State {
             .rev()
             .map(|meta| VersionMeta::clone(meta));
         current.into_iter().chain(older).collect()
+    }
+
+    /// The revision of the newest older version of a key that is plaintext.
+    pub fn newest_older_plain(&self, key: &[u8]) -> Option<Revision> {
+        let mut versions = self.keys.versions(key);
+        let plain = versions.rfind(|meta| meta.kind.is_some_and(|kind| kind != ValueKind::Sealed));
+        plain.map(|meta| meta.revision)
+    }
+
+    /// The keys of a range that exist, or that the history knows.
+    pub fn known_keys<'a>(&'a self, range: &KeyRange) -> impl Iterator<Item = &'a Key> + use<'a> {
+        self.keys.known(range, true).map(|(key, ..)| key)
     }
 
     /// The keys of a range that were missing at a revision, with their deletions, as far as the history knows them.

@@ -7,6 +7,7 @@
 //! 4. The versions of a key are pruned oldest first.
 //! 5. Empty histories are removed: snapshots do not contain them, and sweeps count histories.
 
+mod exposure;
 mod history;
 
 use holdfast_proto::{Key, KeyBounds, KeyRange, Revision};
@@ -34,6 +35,8 @@ pub(crate) struct Keyspace {
     history_count: usize,
     /// The revision at which a version of a key was replaced. The first one is pruned first.
     replaced: OrdSet<(u64, Key)>,
+    /// The plain overrides of secrets.
+    pub(crate) exposed: OrdSet<Key>,
     /// Number of versions in all histories.
     pub(crate) version_count: u64,
     pub(crate) present_bytes: u64,
@@ -48,16 +51,17 @@ struct Present {
     history: Option<Arc<History>>,
 }
 
-/// A version that was removed from its history.
-pub(crate) struct PrunedVersion {
-    pub(crate) id: VersionId,
-    /// The key's deletion, which was removed with its last version.
-    pub(crate) deletion: Option<u64>,
-}
-
 impl Keyspace {
     /// Stores a new current entry and returns the previous one.
     pub(crate) fn put(&mut self, key: &Key, entry: Arc<Entry>) -> Option<Arc<Entry>> {
+        let is_secret = exposure::is_secret(&entry);
+        let before = self.replace(key, entry);
+        let was_secret = before.as_deref().is_some_and(exposure::is_secret);
+        self.track_exposure(key, is_secret != was_secret);
+        before
+    }
+
+    fn replace(&mut self, key: &Key, entry: Arc<Entry>) -> Option<Arc<Entry>> {
         let by = entry.meta.revision.get();
         self.hash.add(entry.meta.row_hash(key));
         self.present_bytes += present_bytes(key, &entry);
@@ -94,6 +98,7 @@ impl Keyspace {
             Arc::make_mut(&mut history).push(Arc::clone(meta));
         }
         self.deleted.insert(key.clone(), history);
+        self.track_exposure(key, exposure::is_secret(&entry));
         Some(entry)
     }
 
@@ -102,9 +107,10 @@ impl Keyspace {
         self.history_bytes += history_bytes(key, meta);
     }
 
-    /// Removes the key's oldest version, and its deletion together with the last one. With `mark`, later reads
-    /// and watches that need the version are refused.
-    pub(crate) fn prune_oldest(&mut self, key: &Key, mark: bool) -> Option<PrunedVersion> {
+    /// Removes the key's oldest version. With `mark`, later reads and watches that need the version are refused.
+    ///
+    /// Once that is the deletion of the key, nothing is left to carry the mark.
+    pub(crate) fn prune_oldest(&mut self, key: &Key, mark: bool) -> Option<VersionId> {
         let (history, current) = match self.present.get_mut(key) {
             Some(present) => {
                 let current = present.entry.meta.revision.get();
@@ -113,20 +119,17 @@ impl Keyspace {
             None => (self.deleted.get_mut(key)?, None),
         };
         let history = Arc::make_mut(history);
-        let replaced_by = match history.versions.get(1) {
-            Some(next) => next.revision.get(),
-            None => current?,
-        };
+        let next = history.versions.get(1).map(|next| next.revision.get());
         let oldest = history.pop_oldest()?;
         let revision = oldest.revision;
-        self.replaced.remove(&(replaced_by, key.clone()));
-        if mark {
-            history.set_mark(key, revision.get(), &mut self.hash);
-        }
-        let mut deletion = None;
-        if history.count() == 1 && current.is_none() {
-            deletion = history.pop_oldest();
-            history.set_mark(key, 0, &mut self.hash);
+        match next.or(current) {
+            Some(replaced_by) => {
+                self.replaced.remove(&(replaced_by, key.clone()));
+                if mark {
+                    history.set_mark(key, revision.get(), &mut self.hash);
+                }
+            }
+            None => history.set_mark(key, 0, &mut self.hash),
         }
         if history.is_empty() {
             self.history_count -= 1;
@@ -135,18 +138,19 @@ impl Keyspace {
                 None => drop(self.deleted.remove(key)),
             }
         }
-        for meta in std::iter::once(&oldest).chain(&deletion) {
-            self.version_count -= 1;
-            self.history_bytes -= history_bytes(key, meta);
-            self.hash.remove(meta.row_hash(key));
-        }
-        Some(PrunedVersion {
-            id: VersionId {
-                key: key.clone(),
-                revision,
-            },
-            deletion: deletion.map(|deletion| deletion.revision.get()),
+        self.version_count -= 1;
+        self.history_bytes -= history_bytes(key, &oldest);
+        self.hash.remove(oldest.row_hash(key));
+        Some(VersionId {
+            key: key.clone(),
+            revision,
         })
+    }
+
+    /// The revision of the deletion that is all that the history of a key has.
+    pub(crate) fn lone_deletion(&self, key: &Key) -> Option<u64> {
+        let history = self.deleted.get(key).filter(|it| it.count() == 1)?;
+        Some(history.newest()?.revision.get())
     }
 
     /// Restores a pruning mark from a snapshot.
@@ -160,11 +164,14 @@ impl Keyspace {
     pub(crate) fn restore_entry(&mut self, key: Key, entry: Entry) -> bool {
         self.hash.add(entry.meta.row_hash(&key));
         self.present_bytes += present_bytes(&key, &entry);
+        let is_secret = exposure::is_secret(&entry);
         let present = Present {
             entry: Arc::new(entry),
             history: self.deleted.remove(&key),
         };
-        self.present.insert(key, present).is_none()
+        let is_new = self.present.insert(key.clone(), present).is_none();
+        self.track_exposure(&key, is_secret);
+        is_new
     }
 
     /// Restores an older version from a snapshot. Returns false if it already exists.
@@ -471,7 +478,7 @@ mod tests {
             keys.put(&key, entry(revision));
             assert_eq!(keys.history_count(), 1);
             let forgotten = keys.prune_oldest(&key, mark).unwrap();
-            assert_eq!(forgotten.id.revision, revision - 1);
+            assert_eq!(forgotten.revision, revision - 1);
             assert_eq!(keys.history_count(), left, "forgotten with a mark: {mark}");
             assert_eq!((keys.version_count, keys.history_bytes), (0, 0));
         }

@@ -23,7 +23,7 @@
 //! | [`mod@apply`], `transaction`, `compare`, `commit` | execution of a command |
 //! | `state`, `keyspace`, [`entry`] | the data |
 //! | [`range`], [`history`], [`recent`] | reads, including older revisions and watches |
-//! | `concealment` | which versions are served as secrets |
+//! | [`secrecy`], `concealment` | which keys take no plaintext, and which versions are served as secrets |
 //! | [`retention`] | how long older versions are kept |
 //! | `session` | duplicate detection of requests |
 //! | [`lease`], [`lock`] | leases, locks and elections |
@@ -65,6 +65,7 @@ mod reserve;
 pub mod restore;
 pub mod retention;
 pub mod row;
+pub mod secrecy;
 mod session;
 mod state;
 pub mod token;

@@ -171,12 +171,6 @@ impl Transaction {
         self.operations().max(self.compares())
     }
 
-    pub(crate) fn compares_unleased(&self) -> bool {
-        let is_unleased = |compare: &Compare| matches!(compare.target, Target::Unleased { .. });
-        let is_within = |step: &Operation| matches!(step, Operation::Transaction(inner) if inner.compares_unleased());
-        self.compare.iter().any(is_unleased) || self.steps().any(is_within)
-    }
-
     pub(crate) fn deletes_a_range(&self) -> bool {
         self.steps().any(|step| match step {
             Operation::Delete(delete) => delete.range.as_single().is_none(),

@@ -9,7 +9,7 @@ use holdfast_proto::{Key, KeyRange, Revision, Timestamp, ValueKind};
 use imbl::{OrdMap, Vector};
 use smallvec::SmallVec;
 
-use crate::{entry::Entry, limits::Limits};
+use crate::{entry::Entry, limits::Limits, secrecy};
 
 /// The change made by one command, which is one revision.
 #[derive(Clone, Debug, PartialEq)]
@@ -64,10 +64,10 @@ pub(crate) struct RecentChanges {
     /// Revision of the first change, or the next revision if there are no changes.
     pub(crate) first: u64,
     pub(crate) bytes: usize,
-    /// The keys that have become secrets in these changes, each with the last revision that did so.
+    /// The keys that have become secrets in these changes, or whose plaintext was forgotten, each with the last revision that did so.
     conversions: OrdMap<Key, u64>,
-    /// The last revision in which any key became a secret. 0: none.
-    pub(crate) newest_conversion: u64,
+    /// No later change has a version that is [concealed](crate::concealment). 0: none has.
+    pub(crate) newest_concealment: u64,
 }
 
 impl RecentChanges {
@@ -78,7 +78,7 @@ impl RecentChanges {
             first: next,
             bytes: 0,
             conversions: OrdMap::new(),
-            newest_conversion: 0,
+            newest_concealment: 0,
         }
     }
 
@@ -91,9 +91,19 @@ impl RecentChanges {
         self.bytes += memory_bytes(&change);
         for key in change.converted_keys() {
             self.conversions.insert(key.clone(), change.revision.get());
-            self.newest_conversion = change.revision.get();
+        }
+        if change.events.iter().any(ChangeEvent::may_conceal) {
+            self.newest_concealment = change.revision.get();
         }
         self.changes.push_back(change);
+    }
+
+    /// Conceals the plain versions of a key that were replaced up to a revision. The history no longer has them, but the window may.
+    pub(crate) fn conceal(&mut self, key: &Key, replaced_by: u64) {
+        if self.holds(replaced_by) && replaced_by > self.conversion_of(key.as_bytes()) {
+            self.conversions.insert(key.clone(), replaced_by);
+            self.newest_concealment = self.newest_concealment.max(replaced_by);
+        }
     }
 
     /// The last revision of the window in which a key became a secret. 0: none.
@@ -110,7 +120,7 @@ impl RecentChanges {
         let change = self.changes.pop_front()?;
         self.bytes -= memory_bytes(&change);
         self.first += 1;
-        for key in change.converted_keys() {
+        for ChangeEvent { key, .. } in &change.events {
             if self.conversion_of(key.as_bytes()) == change.revision.get() {
                 self.conversions.remove(key);
             }
@@ -148,6 +158,15 @@ impl RecentChanges {
             found.push(Arc::clone(change));
         }
         found
+    }
+}
+
+impl ChangeEvent {
+    /// Whether it writes a secret, or ends a version that a secret of another key may have followed.
+    fn may_conceal(&self) -> bool {
+        let is_secret = |entry: &Arc<Entry>| entry.meta.kind == Some(ValueKind::Sealed);
+        let has_setting = || secrecy::with_settings(self.key.as_bytes()).count() > 1;
+        self.now.as_ref().is_some_and(is_secret) || (self.before.is_some() && has_setting())
     }
 }
 

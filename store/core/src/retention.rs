@@ -188,7 +188,7 @@ fn keeps_oldest(
     if retention.bytes == 0 || (retention.versions == 0 && retention.age_ms == 0) {
         return false;
     }
-    // A deletion is kept only together with the version that it deleted.
+    // A deletion is kept together with the version that it deleted, unless that was forgotten.
     let exists = current_at.is_some();
     let min_versions = if exists { 1 } else { 2 };
     if history.bytes > retention.bytes && history.count() > min_versions {
@@ -212,17 +212,43 @@ fn keeps_oldest(
     replaced_at.is_none_or(|at| age_ms(at) < retention.age_ms)
 }
 
-/// Prunes the oldest version of a key, in memory and on disk.
+/// Prunes the oldest version of a key, and its deletion together with the last one.
 fn prune(state: &mut State, key: &Key, mark: bool, effects: &mut Effects) {
-    let Some(pruned) = state.keys.prune_oldest(key, mark) else {
+    if state.keys.lone_deletion(key).is_none() {
+        prune_version(state, key, mark, effects);
+    }
+    if let Some(deleted) = state.keys.lone_deletion(key) {
+        state.keys.prune_oldest(key, mark);
+        if mark {
+            state.policies.raise_floor(key.as_bytes(), deleted);
+        }
+    }
+}
+
+/// Prunes the oldest version of a key, in memory and on disk.
+fn prune_version(state: &mut State, key: &Key, mark: bool, effects: &mut Effects) {
+    if let Some(pruned) = state.keys.prune_oldest(key, mark) {
+        state.keyring.remove_wrap(&pruned);
+        // Also if the value is still in the window, because a snapshot may have written it to disk.
+        effects.pruned.push(pruned);
+    }
+}
+
+/// Prunes all older versions of a key, if one of them is plaintext. The secrets after it may have the same password.
+///
+/// A deleted key keeps its deletion until that is too old. Raising the floor now would take the past from all other keys.
+pub(crate) fn forget_plain(state: &mut State, key: &Key, effects: &mut Effects) {
+    let Some(newest) = state.newest_older_plain(key.as_bytes()) else {
         return;
     };
-    state.keyring.remove_wrap(&pruned.id);
-    if let Some(deleted) = pruned.deletion.filter(|_| mark) {
-        state.policies.raise_floor(key.as_bytes(), deleted);
+    if let Some(replaced_by) = state.keys.replaced_by(key.as_bytes(), newest) {
+        state.recent.conceal(key, replaced_by);
     }
-    // Also if the value is still in the window, because a snapshot may have written it to disk.
-    effects.pruned.push(pruned.id);
+    while state.keys.versions(key.as_bytes()).next().is_some()
+        && state.keys.lone_deletion(key).is_none()
+    {
+        prune_version(state, key, true, effects);
+    }
 }
 
 /// Prunes the versions that were replaced first until all histories together are within their budget.

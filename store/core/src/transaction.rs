@@ -26,7 +26,7 @@ use crate::{
         Cause, DeleteResult, OperationResult, PutResult, RangeResult, Refusal, TransactionResult,
         entries_bytes,
     },
-    work,
+    version, work,
 };
 
 /// Maximum size of a reply, in bytes. It must fit into a gRPC message.
@@ -169,8 +169,16 @@ fn put_entry(
         }
     };
     let is_secret = current.is_some_and(|entry| entry.value.kind() == ValueKind::Sealed);
+    let refuses_plaintext = || {
+        let has_secrecy = || state.secrecy(key.as_bytes()).is_some();
+        let may_have_secrecy = current.is_none() || key.as_bytes().contains(&b'@');
+        is_secret
+            || (may_have_secrecy && version::keeps_overrides_secret(state.version) && has_secrecy())
+    };
     let (value, digest) = match put.value {
-        Some(value) if is_secret && !put.replaces_secret && value.kind() != ValueKind::Sealed => {
+        Some(value)
+            if value.kind() != ValueKind::Sealed && !put.replaces_secret && refuses_plaintext() =>
+        {
             return Err(Cause::PlainOverSecret(&key).into());
         }
         Some(value) => {

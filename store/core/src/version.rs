@@ -1,10 +1,9 @@
 //! The cluster version: the newest commands that every member can apply. It never decreases.
 
-use holdfast_proto::{NodeId, limits};
+use holdfast_proto::NodeId;
 
 use crate::{
     State,
-    operation::Transaction,
     reply::{Cause, Refusal},
 };
 
@@ -18,7 +17,8 @@ use crate::{
 /// | 3 | the reserve of a full store, limits for the keys of one command or lease, maintenance of services, corrections of the cluster's time, types of secrets, secrets in proposals and rollouts, skips of the versions of folders, sign-ins, waiting and replaced machines |
 /// | 4 | the creation of a role that must be new |
 /// | 5 | the rules of release 0.3.0, transactions of more than 512 operations, the compare of the keys without a lease |
-pub const COMMANDS_VERSION: u32 = 5;
+/// | 6 | the refusal of plaintext for overrides of secrets and for destroyed keys, [`Body::ForgetPlain`](crate::Body::ForgetPlain) |
+pub const COMMANDS_VERSION: u32 = 6;
 
 impl State {
     /// The [`COMMANDS_VERSION`] that every member has, and that a node needs to join.
@@ -56,14 +56,6 @@ impl State {
     }
 }
 
-impl Transaction {
-    /// The cluster version from which every member can parse it. A node must not propose it earlier.
-    pub fn needed_version(&self) -> u32 {
-        let is_new = self.size() > limits::TRANSACTION_OPERATIONS || self.compares_unleased();
-        if is_new { 5 } else { 0 }
-    }
-}
-
 // A log is replayed with the rules of the version that was stored at each entry, so none of these may ever change.
 
 /// Whether a key is deleted when its current secret is destroyed.
@@ -94,4 +86,9 @@ pub(crate) fn rules_name_keys(version: u32) -> bool {
 /// Whether a replacement of the CA bars only the cluster secret that is in use, and not every one.
 pub(crate) fn bars_secrets(version: u32) -> bool {
     version >= 5
+}
+
+/// Whether plaintext is refused for every key with a [secrecy](State::secrecy), and not only in place of a secret.
+pub(crate) fn keeps_overrides_secret(version: u32) -> bool {
+    version >= 6
 }

@@ -117,6 +117,7 @@ pub const IDS: &[&str] = &[
     "record-invalid",
     "rollout-reverted",
     "emergency-change",
+    "plain-override",
     "service-down",
     "service-unprotected",
     "service-failed",

@@ -10,7 +10,8 @@ mod step;
 
 use std::collections::BTreeMap;
 
-use holdfast_proto::{Key, KeyError};
+pub use holdfast_proto::overrides::unstaged;
+use holdfast_proto::{Key, KeyError, overrides::STAGED};
 use serde::{Deserialize, Serialize};
 
 use crate::{format, report::ItemKind};
@@ -126,15 +127,9 @@ pub fn staged_key(key: &str) -> String {
     format!("{key}{STAGED}")
 }
 
-/// The inverse of [`staged_key`]. `None`: this is no staged value.
-pub fn unstaged(key: &[u8]) -> Option<&[u8]> {
-    key.strip_suffix(STAGED.as_bytes())
-}
-
 /// The role whose values the selected instances use.
 pub const ROLE: &str = "rollout";
 /// The field with the names of the selected instances.
 pub const INSTANCES_FIELD: &str = "_rollout";
 /// An instance that has not reported for this time, in ms, has ended. Reports are repeated every minute.
 pub const SILENT_MS: u64 = holdfast_proto::limits::FLEET_REPEAT_MS * 3 / 2;
-const STAGED: &str = "@role:rollout";

@@ -62,12 +62,12 @@ async fn a_stray_at_sign_and_a_plain_override_of_a_secret_are_refused() {
             refused.fails(2, &[key, "nothing was written"]);
         }
         let refused = operator.run(&format!("{command} app/pin@node:b 1")).await;
-        refused.fails(1, &["kvctl secret put app/pin@node:b"]);
+        refused.fails(1, &["kvctl secret put 'app/pin@node:b'"]);
     }
     assert_eq!(operator.json("list app/").await["count"], 1);
 
     operator.ok("put app/pin@node:b 1 --replace-secret").await;
-    client.put("app/pin@node:c", "1").await.unwrap();
+    client.put("app/pin@node:c", "1").await.unwrap_err();
     client.put("users/me@example.com", "a").await.unwrap();
     operator.ok("put users/me@example.com b").await;
 }

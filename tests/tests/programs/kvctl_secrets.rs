@@ -206,14 +206,6 @@ async fn the_plaintext_of_a_later_secret_can_be_removed_from_the_history() {
         2,
         "{versions}"
     );
-
-    // Another key whose name begins with this one's would lose its history, too.
-    for key in ["s/other", "s/other/more"] {
-        kvctl(&context, &["put", key, "hunter5"]).await.success();
-    }
-    let forget = ["secret", "put", "s/other", "-", "--forget-history"];
-    let refused = kvctl_with_input(&context, &forget, b"hunter6").await;
-    refused.fails(1, &["the secret is stored", "s/other/more"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -29,6 +29,7 @@ mod package;
 mod releases;
 mod rollback;
 mod sealed_format;
+mod secret_ends;
 mod settings_files;
 mod start;
 mod tokens;

@@ -9,6 +9,7 @@ mod peer;
 pub(crate) use self::grants::Grants;
 pub(super) use self::{
     authorize::decode,
+    authorize::limit_destruction,
     denial::{Denial, no_access, shown},
     grants::AuthenticatedPeer,
     methods::{Method, Route, find_method},

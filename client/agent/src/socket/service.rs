@@ -116,6 +116,10 @@ impl Call {
         match self.method.route {
             Route::Range => forward::range(shared, path, message, timeout).await,
             Route::Reveal => forward::reveal(shared, path, message, &self.caller, timeout).await,
+            route if self.method.name == DESTROY => {
+                let message = access::limit_destruction(&self.caller.grants, message);
+                forward::forward(shared, path, route, message, timeout).await
+            }
             route => forward::forward(shared, path, route, message, timeout).await,
         }
     }
@@ -182,6 +186,7 @@ impl Call {
     }
 }
 
+const DESTROY: &str = "holdfast.v1.Secrets/Destroy";
 const KEEP_ALIVE: &str = "holdfast.v1.Lease/KeepAlive";
 /// For calls without a timeout.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);

@@ -7,7 +7,9 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use holdfast_client::{Capability, DestroyOptions, Key, Reason, Revision, WriteError};
+use holdfast_client::{
+    Capability, DestroyOptions, Key, Reason, Revision, WriteError, kv::OverrideChoice,
+};
 use http::StatusCode;
 use serde_json::Value as Json;
 
@@ -82,7 +84,8 @@ impl Call<'_> {
             write::apply(self, Change::Delete, Some(latest_version)).await?;
         }
         for (key, revision) in secrets {
-            self.destroy(key, Revision::new(revision)).await?;
+            self.destroy(key, Revision::new(revision), OverrideChoice::SameValue)
+                .await?;
         }
         Ok(reply(warnings))
     }
@@ -98,8 +101,9 @@ impl Call<'_> {
         let (latest, _) = self.latest().await?;
         // Another client may have added a field before the deletion.
         for key in self.readable_secrets().await? {
-            self.destroy(Key::new(key).map_err(Failure::invalid)?, None)
-                .await?;
+            let key = Key::new(key).map_err(Failure::invalid)?;
+            // The overrides are among these keys.
+            self.destroy(key, None, OverrideChoice::Keep).await?;
         }
         let has_parameters = latest.entries().any(|entry| folder::plain(entry).is_some());
         Ok(if has_parameters {
@@ -143,12 +147,21 @@ impl Call<'_> {
         }
     }
 
-    async fn destroy(&self, key: Key, revision: Option<Revision>) -> Result<(), Failure> {
+    async fn destroy(
+        &self,
+        key: Key,
+        revision: Option<Revision>,
+        overrides: OverrideChoice,
+    ) -> Result<(), Failure> {
         let options = DestroyOptions {
             revision,
             note: self.note(),
         };
-        match self.api.client.secrets().destroy(key, options).await {
+        let secrets = self.api.client.secrets();
+        match secrets
+            .destroy_with_overrides(key, options, overrides)
+            .await
+        {
             // A repeated request completes an interrupted one.
             Ok(_)
             | Err(WriteError::Refused {

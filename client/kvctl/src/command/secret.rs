@@ -5,7 +5,6 @@ mod generate;
 pub(crate) mod get;
 pub(crate) mod history;
 pub(crate) mod list;
-mod plain_versions;
 mod put;
 
 use clap::Subcommand;

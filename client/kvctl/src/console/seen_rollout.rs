@@ -4,9 +4,9 @@ use holdfast_client::Key;
 use maud::{Markup, html};
 
 use super::{request::Request, state::Console};
-use crate::{error::CommandError, output::Output, reverts};
+use crate::{error::CommandError, output::Output, remarks};
 
-/// The field for the result of [`reverts::warn`].
+/// The field for the result of [`remarks::warn_before`].
 pub(super) fn field(revision: u64) -> Markup {
     html! { input type="hidden" name=(FIELD) value=(revision); }
 }
@@ -18,7 +18,7 @@ pub(super) async fn check(
     written: Vec<&Key>,
 ) -> Result<(), CommandError> {
     let output = Output::collecting();
-    let newest = reverts::warn(&output, &console.client, written).await;
+    let newest = remarks::warn_before(&output, &console.client, written).await;
     if newest <= request.optional(FIELD)?.unwrap_or(0) {
         return Ok(());
     }

@@ -46,7 +46,8 @@ impl Console {
         let health = client.cluster().health().await?;
         let has_quorum = health.status.has_quorum();
         let console = Self {
-            client,
+            // Its pages ask for the remarks before they write.
+            client: client.encrypting_overrides().with_remarks(drop),
             monitor: Mutex::new(Monitor::new(health)),
             operator: Mutex::default(),
             results: Pending::new(),

@@ -321,6 +321,7 @@ impl Client {
         }
         if let Some(header) = header {
             self.record_cluster_name(header);
+            self.pass_on_remarks(header);
         }
         let meta = ResponseMeta::of(header);
         CallResponse {

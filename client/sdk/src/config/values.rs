@@ -128,13 +128,13 @@ impl Client {
 }
 
 /// Holds unless a key was created below a prefix after a revision. Conditions on the known keys must cover their changes.
-pub(super) fn no_new_keys(prefix: &str, revision: u64) -> Condition {
+fn no_new_keys(prefix: &str, revision: u64) -> Condition {
     let range = KeyRange::prefix(prefix);
     Condition::new(range, Relation::Less, Target::Created(revision + 1))
 }
 
 /// The error if that condition has failed until the deadline.
-pub(super) fn too_busy(prefix: &str) -> WriteError {
+fn too_busy(prefix: &str) -> WriteError {
     WriteError::Refused {
         reason: Reason::Conflict,
         message: format!("other programs keep creating keys below {prefix}; try again"),

@@ -65,6 +65,7 @@ impl<'a> Batch<'a> {
         }
         while !batches.is_empty() {
             let (mut request, mut bytes) = (v1::CheckRequest::default(), 0);
+            request.encrypt_overrides = client.encrypts_overrides;
             while bytes < limits::MESSAGE_BYTES - 2 * limits::REQUEST_BYTES
                 && let Some(batch) = batches.split_off_first()
             {

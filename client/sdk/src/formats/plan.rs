@@ -190,6 +190,10 @@ impl Change {
 
     pub(super) fn operation(&self) -> Operation {
         match &self.after {
+            // An empty value hides nothing, so a file may have one for a secret that was destroyed.
+            Some(value) if value.size() == 0 && self.before.is_none() => {
+                Operation::put(&self.key, value.clone()).replacing_secret()
+            }
             Some(value) => Operation::put(&self.key, value.clone()),
             None => Operation::delete(&self.key),
         }

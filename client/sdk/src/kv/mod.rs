@@ -4,11 +4,13 @@
 //! [`mirror`](crate::mirror).
 
 pub(crate) mod change;
+pub(crate) mod destroy;
 pub(crate) mod entry;
 pub(crate) mod history;
 pub(crate) mod if_absent;
 pub(crate) mod prefix;
 pub(crate) mod read;
+pub(crate) mod remark;
 pub(crate) mod rollback;
 pub(crate) mod secret;
 pub(crate) mod transaction;
@@ -17,8 +19,10 @@ pub(crate) mod write;
 
 pub use self::{
     change::{ChangeError, ChangesClient, StoredChange},
+    destroy::{Destroyed, Forgotten, OverrideChoice},
     history::{Diff, Difference, History, HistoryOptions, Retention, RolledBack, Version},
     prefix::KeyPrefix,
+    remark::Remark,
     rollback::{Batches, RollbackOptions, RollbackRemarks, RollbackReport},
     secret::{Alphabet, Recipe, RecipeError, Revealed, SecretError, SecretWritten},
     transaction::{OperationResult, Transacted},

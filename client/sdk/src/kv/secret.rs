@@ -21,7 +21,7 @@ use prost::Message as _;
 use zeroize::Zeroize as _;
 
 use crate::{
-    Client, DestroyOptions, Entry, Origin, SecretPutOptions, Transacted, Transaction, WriteError,
+    Client, Entry, Origin, SecretPutOptions, Transacted, Transaction, WriteError,
     kv::{
         entry::InvalidResponse,
         if_absent::{create_unless, key_exists},
@@ -50,7 +50,7 @@ pub use recipe::{Alphabet, Recipe, RecipeError};
 /// ```
 #[derive(Clone, Debug)]
 pub struct SecretsClient {
-    client: Client,
+    pub(super) client: Client,
 }
 
 /// A revealed secret.
@@ -202,6 +202,7 @@ impl SecretsClient {
             let request = v1::SecretPutRequest {
                 secret_type: secret.secret_type().to_wire(),
                 ignore_schemas: self.client.ignores_schemas,
+                encrypt_overrides: self.client.encrypts_overrides,
                 request: Some(write.id().into()),
                 key: key.to_bytes(),
                 // All attempts share these bytes. They are wiped when the last reference is dropped.
@@ -247,6 +248,7 @@ impl SecretsClient {
                 ignore_schemas: self.client.ignores_schemas,
             }),
             secrets: secrets.collect(),
+            encrypt_overrides: self.client.encrypts_overrides,
         };
         let call = self.client.write_call().carrying(request.encoded_len());
         let rpc = async |attempt: Attempt, request| attempt.secrets().transact(request).await;
@@ -331,62 +333,6 @@ impl SecretsClient {
         };
         let exists = |consistency| key_exists(&self.client, &key, consistency);
         create_unless(exists, self.generate(key.clone(), recipe, options)).await
-    }
-
-    /// Destroys versions of a secret irrevocably, by deleting their encryption keys. Returns the
-    /// number of destroyed versions.
-    ///
-    /// By default, the call destroys all versions and deletes the key. [`DestroyOptions::revision`]
-    /// selects a single version.
-    ///
-    /// # Errors
-    ///
-    /// After [`WriteError::Unknown`], the versions may have been destroyed. Repeat the call to
-    /// complete it.
-    ///
-    /// * [`WriteError::Refused`] if there is no such secret ([`Reason::KeyMissing`](crate::Reason::KeyMissing)), or if a
-    ///   certificate, a named key or an app still uses it. Remove those with their own functions.
-    /// * [`WriteError::Denied`] if the client may not delete the key.
-    /// * [`WriteError::Invalid`] if the key is invalid.
-    /// * [`WriteError::Unreachable`] if no server accepts the request in time, and
-    ///   [`WriteError::Unauthorized`] if authentication fails.
-    ///
-    /// # Examples
-    ///
-    /// ```no_run
-    /// use holdfast_client::kv::DestroyOptions;
-    ///
-    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
-    /// let count = client.secrets().destroy("shop/old_token", DestroyOptions::default()).await?;
-    /// println!("destroyed {count} versions");
-    /// # Ok(()) }
-    /// ```
-    pub async fn destroy<K>(&self, key: K, options: DestroyOptions) -> Result<u64, WriteError>
-    where
-        K: TryInto<Key>,
-        K::Error: fmt::Display,
-    {
-        let key = write::parse_key(key)?;
-        self.destroy_with(key, options, v1::Intent::Ordinary).await
-    }
-
-    pub(crate) async fn destroy_with(
-        &self,
-        key: Key,
-        options: DestroyOptions,
-        intent: v1::Intent,
-    ) -> Result<u64, WriteError> {
-        let write = self.client.begin_write();
-        let request = v1::SecretDestroyRequest {
-            request: Some(write.id().into()),
-            key: key.to_bytes(),
-            intent: intent.into(),
-            revision: options.revision.map_or(0, Revision::get),
-            note: options.note,
-        };
-        let rpc = async |attempt: Attempt, request| attempt.secrets().destroy(request).await;
-        let response = self.client.send_write(&request, rpc).await?;
-        Ok(response.message.destroyed)
     }
 }
 

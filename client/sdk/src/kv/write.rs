@@ -57,8 +57,8 @@ impl Client {
     /// * [`WriteError::Invalid`] if the key is invalid, or the value is sealed or malformed JSON.
     /// * [`WriteError::Denied`] if the client may not write the key.
     /// * [`WriteError::Refused`] if the value is too large ([`Reason::TooLarge`]), is NaN
-    ///   ([`Reason::Invalid`]) or breaks a schema ([`Reason::Schema`]), the key holds a secret
-    ///   ([`Reason::IsSecret`]), or the store is full ([`Reason::StateFull`]).
+    ///   ([`Reason::Invalid`]) or breaks a schema ([`Reason::Schema`]), the key is a secret,
+    ///   overrides one or was destroyed ([`Reason::IsSecret`]), or the store is full ([`Reason::StateFull`]).
     /// * [`WriteError::Unreachable`] if no server accepts the request in time, and
     ///   [`WriteError::Unauthorized`] if authentication fails.
     ///
@@ -297,7 +297,7 @@ impl Client {
     ///
     /// A condition that does not hold is no error: the operations of [`Transaction::otherwise`]
     /// run, and [`Transacted::succeeded`] is `false`. A transaction has at most 2,048 operations and
-    /// 4 MiB. Before cluster version 5, the limit is 512 operations.
+    /// 4 MiB.
     ///
     /// # Errors
     ///
@@ -368,8 +368,9 @@ impl Client {
     /// ```
     pub async fn preview(&self, transaction: Transaction) -> Result<Vec<String>, ReadError> {
         let request = v1::CheckRequest {
-            batches: Vec::new(),
             transaction: Some(transaction.into_wire()),
+            encrypt_overrides: self.encrypts_overrides,
+            ..v1::CheckRequest::default()
         };
         let call = self.read_call().carrying(request.encoded_len());
         let rpc = async |attempt: Attempt, request| attempt.kv().check(request).await;

@@ -64,6 +64,7 @@ impl_has_header!(
     SecretPutResponse,
     RevealResponse,
     SecretDestroyResponse,
+    ForgetHistoryResponse,
     CertificateResponse,
     KeyringStatusResponse,
     InitRecoveryResponse,

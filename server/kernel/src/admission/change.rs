@@ -24,6 +24,15 @@ pub enum Step<'a> {
     Compare(KeyRange),
 }
 
+impl<'a> Step<'a> {
+    /// The steps of one branch of a transaction.
+    pub(super) fn all_of(branch: &'a [v1::Operation]) -> Vec<Self> {
+        let mut steps = Vec::new();
+        add_operations(branch, &mut steps);
+        steps
+    }
+}
+
 impl Change {
     /// The conditions, and the writes of every branch.
     pub(super) fn steps(&self) -> Vec<Step<'_>> {
@@ -76,7 +85,12 @@ fn add_steps<'a>(transaction: &'a v1::Transaction, steps: &mut Vec<Step<'a>>) {
         .iter()
         .filter_map(|compare| compare.range.clone());
     steps.extend(compared.map(|range| Step::Compare(range.into())));
-    for operation in transaction.then.iter().chain(&transaction.otherwise) {
+    add_operations(&transaction.then, steps);
+    add_operations(&transaction.otherwise, steps);
+}
+
+fn add_operations<'a>(operations: &'a [v1::Operation], steps: &mut Vec<Step<'a>>) {
+    for operation in operations {
         match &operation.operation {
             Some(Operation::Put(put)) => steps.push(Step::Put(put)),
             Some(Operation::Delete(delete)) => steps.extend(deletion(delete)),

@@ -43,7 +43,7 @@ macro_rules! bodies {
 }
 
 bodies! {
-    Compact, SetRetention, LeaseGrant, LeaseRevoke, LeaseExpire, TokenCreate,
+    Compact, SetRetention, ForgetPlain, LeaseGrant, LeaseRevoke, LeaseExpire, TokenCreate,
     MemberAdmit, MemberUpdate, MemberRemove, ClusterInit, ClusterVersion, AuthorityWanted,
     AuthorityBegin, AuthorityTaken, AuthorityRetire, SecretBar, Tick, TimeCorrect, RoleChange, RoleRemove, GrantChange,
     IdentityRevoke, IdentityChange, NodeKeySet, RecoverySet, RecoveryVerified, EpochBegin,
@@ -127,16 +127,12 @@ impl NodeContext {
         {
             return Err(Reason::NoQuorum.status(why).into());
         }
-        let needed_version = match parse(command)?.body {
-            holdfast_core::Body::Transact(transaction) => transaction.needed_version(),
-            _ => 0,
-        };
+        parse(command)?;
         if !founds {
             self.founded()?;
         }
         if !founds && !raises_version {
             cluster_version::until_writable(self, deadline).await?;
-            cluster_version::admit_transaction(self, needed_version, deadline).await?;
         }
         #[expect(clippy::disallowed_methods, reason = "this is the one place")]
         let proposed = self.replica.propose(bytes, deadline.into());

@@ -5,7 +5,9 @@ use holdfast_model::record::{Record, Violation, require};
 use holdfast_proto::{Key, KeyRange, Timestamp, limits, v1};
 use tonic::Status;
 
-use super::{Actor, Change, Failure, Write, change::Step, proposal, records, secrets};
+use super::{
+    Actor, Change, Failure, Write, change::Step, overrides, proposal, records, secrets, values,
+};
 use crate::{
     context::NodeContext,
     keyring::Keys,
@@ -115,7 +117,13 @@ pub fn broken(key: &Key) -> impl Fn(Violation) -> Failure {
 /// Checks a write against the rules of records and against schemas. Blocks.
 pub(super) fn review(context: &NodeContext, write: &Write) -> Result<Verdict, Failure> {
     let before = context.replica.store().view();
+    if let Some(guard) = &write.derived_from {
+        guard.check(&before).map_err(Failure::Refused)?;
+    }
     with_result(context, before, write, |review, spared| {
+        for range in write.derived_from.iter().flat_map(|guard| guard.ranges()) {
+            review.rely_on(range.clone());
+        }
         let note = if let Change::Destroy(key, _, intent) = &write.change {
             review.check_destruction(context, key, *intent)?;
             write.note.clone()
@@ -138,8 +146,12 @@ pub fn rehearse_all(
     writes: &[Write],
 ) -> Result<(), Failure> {
     for write in writes {
+        let mut write = write.clone();
+        overrides::include(&state, &mut write);
+        let write = &write;
         write.check_access(&state)?;
-        super::values::check_json(&write.change)?;
+        values::check_json(&write.change)?;
+        values::check_secrets(&state, write)?;
         state = with_result(context, state, write, |review, _| {
             review.check_records(context)?;
             judge(&review.objections(context), write)?;
@@ -195,6 +207,9 @@ fn outermost(mut ranges: Vec<KeyRange>) -> Vec<KeyRange> {
 /// Why a review would refuse a write. Blocks.
 pub(super) fn objections(context: &NodeContext, write: &Write) -> Result<Vec<String>, Failure> {
     let before = context.replica.store().view();
+    if let Err(refusal) = values::check_secrets(&before, write) {
+        return Ok(vec![refusal.message().to_owned()]);
+    }
     with_result(context, before, write, |review, _| {
         let broken = review
             .check_records(context)
@@ -215,7 +230,7 @@ fn with_result<T>(
 ) -> Result<T, Failure> {
     // Only rehearsals and previews still have plaintexts.
     let mut sealed = write.clone();
-    secrets::seal(&context.keys, &before, &mut sealed.change)?;
+    secrets::seal(&context.keys, &before, &mut sealed)?;
     // With its request id: a repeated request changes nothing, so it is not refused after it was applied.
     let command = proposal::parse(sealed.into_command())?;
     let (relied_on, deletions) = inputs(write);

@@ -1,17 +1,17 @@
 //! Encrypts the secrets of a write before it is proposed.
 //!
 //! A secret is encrypted for its future version and the newest epoch. If either has changed when the write is applied, it
-//! is refused and encrypted again.
+//! is refused and encrypted again. So it is if the overrides that it encrypts have changed.
 
 use std::{sync::Arc, time::Instant};
 
-use holdfast_core::{Reply, State};
+use holdfast_core::{Refusal, Reply, State};
 use holdfast_model::secret;
 use holdfast_proto::{Key, Value, ValueKind, limits, v1};
 use holdfast_seal::{SecretBytes, SecretType, envelope};
 use tonic::Status;
 
-use super::{Change, Failure, Write};
+use super::{Failure, Write, overrides};
 use crate::{
     api::convert,
     context::{NodeContext, deadline::pause},
@@ -33,16 +33,10 @@ impl NodeContext {
         let mut is_fresh = false;
         loop {
             let mut attempt = write.clone();
-            let sealed = seal(
-                &self.keys,
-                &self.replica.store().view(),
-                &mut attempt.change,
-            );
+            let sealed = seal(&self.keys, &self.replica.store().view(), &mut attempt);
             match sealed {
                 Ok(version) => match self.write_encrypted(attempt, deadline).await {
-                    Err(Failure::Refused(refusal))
-                        if refusal.reason == holdfast_core::Reason::Reseal =>
-                    {
+                    Err(Failure::Refused(refusal)) if is_outdated(&refusal) => {
                         pause(deadline, status::refused(&refusal)).await?;
                         self.barrier(deadline).await?;
                     }
@@ -62,9 +56,15 @@ impl NodeContext {
     }
 }
 
+fn is_outdated(refusal: &Refusal) -> bool {
+    use holdfast_core::Reason::{Outdated, Reseal};
+    matches!(refusal.reason, Reseal | Outdated)
+}
+
 /// Replaces each plaintext by its ciphertext. Returns the version of the last secret.
-pub(super) fn seal(keys: &Keys, state: &State, change: &mut Change) -> Result<u64, Status> {
-    let mut puts = change.puts_mut();
+pub(super) fn seal(keys: &Keys, state: &State, write: &mut Write) -> Result<u64, Status> {
+    overrides::include(state, write);
+    let mut puts = write.change.puts_mut();
     puts.retain(|put| put.secret.is_some());
     if puts.len() > limits::LARGE_TRANSACTION_OPERATIONS {
         return Err(Reason::TooMany.status(format!(

@@ -1,14 +1,20 @@
 //! Checks of the values that a change writes.
 
-use holdfast_core::State;
+use std::collections::BTreeSet;
+
+use holdfast_core::{State, secrecy::Secrecy};
+use holdfast_model::advice::quoted;
 use holdfast_proto::{
-    Key, ValueKind,
+    overrides,
     v1::{self, value::Kind},
 };
 use serde::de::IgnoredAny;
 use tonic::Status;
 
-use super::change::{Change, Step};
+use super::{
+    Write,
+    change::{Change, Step},
+};
 use crate::status::{Reason, invalid};
 
 /// Refuses invalid JSON documents: exports and every configuration below the same prefix would fail.
@@ -31,29 +37,54 @@ pub(super) fn check_json(change: &Change) -> Result<(), Status> {
     })
 }
 
-/// Refuses plaintext for a key that contains a secret, which is usually a wrong command.
+/// Refuses plaintext for a key with a [secrecy](State::secrecy), and for an override of a secret of the same write.
 ///
-/// `apply` refuses it too, but then the plaintext is already in every node's log.
-pub(super) fn check_secrets(state: &State, change: &Change) -> Result<(), Status> {
-    if !state.has_secrets() {
-        return Ok(());
+/// `apply` refuses the former too, but then the plaintext is already in every node's log.
+pub(super) fn check_secrets(state: &State, write: &Write) -> Result<(), Status> {
+    let (secrets, others): (Vec<_>, Vec<_>) = puts(&write.change).partition(|put| is_secret(put));
+    let secrets = BTreeSet::from_iter(secrets.iter().map(|put| &put.key[..]));
+    for put in others.into_iter().filter(|put| is_unconfirmed(put)) {
+        let new_secret = overrides::setting_of(&put.key).filter(|it| secrets.contains(it));
+        let secrecy = match new_secret {
+            Some(_) if write.encrypts_overrides => None,
+            Some(secret) => Some(Secrecy {
+                secret,
+                is_destroyed: false,
+            }),
+            None => state.secrecy(&put.key),
+        };
+        if let Some(secrecy) = secrecy {
+            return Err(refuse_plaintext(&put.key, secrecy));
+        }
     }
-    let mut plain = puts(change).filter(|put| {
-        put.value.is_some() && put.seal.is_none() && put.secret.is_none() && !put.replace_secret
-    });
-    let is_secret = |key: &[u8]| {
-        state
-            .get(key)
-            .is_some_and(|entry| entry.value.kind() == ValueKind::Sealed)
+    Ok(())
+}
+
+/// Says why a key takes no plaintext, and what to do instead.
+pub fn refuse_plaintext(key: &[u8], secrecy: Secrecy<'_>) -> Status {
+    let key = String::from_utf8_lossy(overrides::unstaged(key).unwrap_or(key));
+    let secret = String::from_utf8_lossy(secrecy.secret);
+    let cause = match (key == secret, secrecy.is_destroyed) {
+        (true, false) => format!("{key} is a secret"),
+        (true, true) => format!("{key} was a secret until it was destroyed"),
+        (false, false) => format!("{key} overrides the secret {secret}"),
+        (false, true) => format!("{key} overrides the destroyed secret {secret}"),
     };
-    let Some(put) = plain.find(|put| is_secret(&put.key)) else {
-        return Ok(());
-    };
-    let key = Key::new(&put.key).map_err(invalid)?;
-    Err(Reason::IsSecret.status(format!(
-        "{key} is a secret, and a plaintext value would be readable by everyone who may read the key; \
-         nothing was written: store it as a secret, or confirm that the secret is to be replaced"
-    )))
+    Reason::IsSecret.status(format!(
+        "{cause}, and a plaintext value would be readable by everyone who may read the key; nothing was written; store it \
+         as a secret with `kvctl secret put {key}`, or confirm the plaintext with `kvctl put --replace-secret`",
+        key = quoted(&key)
+    ))
+}
+
+/// Whether it writes a secret, which may be encrypted already.
+pub(super) fn is_secret(put: &v1::PutOperation) -> bool {
+    put.secret.is_some() || put.seal.is_some()
+}
+
+/// Whether it writes plaintext that is not meant to take the place of a secret.
+pub(super) fn is_unconfirmed(put: &v1::PutOperation) -> bool {
+    put.value.is_some() && !is_secret(put) && !put.replace_secret
 }
 
 pub(super) fn puts(change: &Change) -> impl Iterator<Item = &v1::PutOperation> {

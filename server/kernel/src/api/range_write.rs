@@ -9,11 +9,12 @@
 
 use std::{sync::Arc, time::Instant};
 
-use holdfast_core::State;
+use holdfast_core::{State, VersionMeta};
 use holdfast_model::secret;
 use holdfast_proto::{
     Key, KeyRange, Value, ValueKind, limits,
     log::v1::reply,
+    overrides,
     v1::{self, operation::Operation},
 };
 use holdfast_seal::SecretBytes;
@@ -51,13 +52,14 @@ pub struct Written {
     pub revision: u64,
     pub changed: u64,
     pub batches: v1::Batches,
+    remarks: Vec<v1::Remark>,
 }
 
 impl Written {
     pub fn header(&self, context: &NodeContext) -> Option<v1::Header> {
         match self.revision {
             0 => context.header_now(),
-            revision => context.header(revision),
+            revision => context.header_with(revision, self.remarks.clone()),
         }
     }
 }
@@ -156,7 +158,20 @@ pub fn is_secret(state: &State, key: &Key) -> bool {
     versions.iter().find_map(|meta| meta.kind) == Some(ValueKind::Sealed)
 }
 
-/// Whether a plain value that a secret has followed returns as plaintext. That shows it to every reader, so the `replacer`, who has
+/// Whether an older plain version returns as a secret: one has followed it, or the key takes no plaintext.
+/// `returns_as_secret` tells that for the keys before it in the same plan.
+pub fn needs_encryption(
+    state: &State,
+    key: &Key,
+    then: &VersionMeta,
+    returns_as_secret: impl Fn(&[u8]) -> bool,
+) -> bool {
+    state.is_concealed(key, then)
+        || state.secrecy(key.as_bytes()).is_some()
+        || overrides::setting_of(key.as_bytes()).is_some_and(returns_as_secret)
+}
+
+/// Whether a plain value that [needs encryption](needs_encryption) returns as plaintext. That shows it to every reader, so the `replacer`, who has
 /// asked for it, needs the right to reveal.
 pub fn is_published(replacer: Option<&Permit>, key: &Key) -> Result<bool, Status> {
     let Some(permit) = replacer else {
@@ -178,6 +193,14 @@ pub fn plain_put(key: &Key, value: Value) -> v1::PutOperation {
         value: Some(value.into()),
         replace_secret: true,
         ..v1::PutOperation::default()
+    }
+}
+
+/// The put of an older plain value. It is refused if the key gets a secrecy that the plan has not seen.
+pub fn planned_put(key: &Key, value: Value, is_published: bool) -> v1::PutOperation {
+    v1::PutOperation {
+        replace_secret: is_published,
+        ..plain_put(key, value)
     }
 }
 
@@ -219,11 +242,13 @@ async fn write_all(
     let mut written = Written::default();
     written.batches.planned = batches.len() as u64;
     for batch in batches {
+        let remarks = context.remarks(&batch);
         match write_one(context, batch, deadline).await {
             Ok((_, 0)) => return Ok(Written::default()),
             Ok((revision, changed)) => {
                 written.revision = revision;
                 written.changed += changed;
+                written.remarks.extend(remarks);
                 written.batches.written += 1;
             }
             Err(status) if written.changed == 0 => return Err(status),

@@ -2,10 +2,10 @@
 //!
 //! Secrets are encrypted again for their new version and never returned. They are compared only to resume batches, and only
 //! for callers who may reveal them, since others could test guesses.
-//! A plain version that a secret has followed returns as a secret. Leased keys stay as they are, and so do records, unless the
+//! A plain version returns as a secret if one has followed it, or if its key takes no plaintext. Leased keys stay as they are, and so do records, unless the
 //! range names them.
 
-use std::{sync::Arc, time::Instant};
+use std::{collections::BTreeSet, sync::Arc, time::Instant};
 
 use holdfast_core::{AtRevision, Difference, State, VersionId};
 use holdfast_proto::{Key, KeyRange, Revision, Value, ValueKind, v1};
@@ -14,7 +14,10 @@ use tonic::Status;
 
 use super::{
     history,
-    range_write::{Plan, RangeWrite, as_secret, is_leased, is_published, is_secret, plain_put},
+    range_write::{
+        Plan, RangeWrite, as_secret, is_leased, is_published, is_secret, needs_encryption,
+        planned_put,
+    },
 };
 use crate::{
     access::{Caller, Permit},
@@ -59,7 +62,8 @@ pub async fn rollback(
         let mut plan = Plan::new();
         for Difference { key, before, .. } in changed {
             let replacer = request.replace_secrets.then_some(&permit);
-            let put = before.map(|then| again(&node, state, &then, replacer));
+            let needs_encryption = remarks.were_plain.binary_search(&key.to_bytes()).is_ok();
+            let put = before.map(|then| again(&node, state, &then, needs_encryption, replacer));
             plan.insert(key, put.transpose()?);
         }
         Ok((plan, may_list.then_some(remarks)))
@@ -124,6 +128,7 @@ pub(super) fn undone(
         return Err(pruned(to));
     }
     let mut changed = Vec::new();
+    let mut restored_secrets = BTreeSet::new();
     for difference in known
         .differences
         .into_iter()
@@ -147,8 +152,12 @@ pub(super) fn undone(
                     continue;
                 }
                 remarks.secrets.push(key.to_bytes());
+                restored_secrets.insert(key.clone());
             }
-            Some(then) if state.is_concealed(key, &then.meta) => {
+            Some(then)
+                if needs_encryption(state, key, &then.meta, |it| restored_secrets.contains(it)) =>
+            {
+                restored_secrets.insert(key.clone());
                 remarks.secrets.push(key.to_bytes());
                 remarks.were_plain.push(key.to_bytes());
             }
@@ -227,13 +236,13 @@ fn again(
     context: &NodeContext,
     state: &State,
     then: &AtRevision,
+    needs_encryption: bool,
     replacer: Option<&Permit>,
 ) -> Result<v1::PutOperation, Status> {
-    let is_concealed = state.is_concealed(&then.key, &then.meta);
     let plaintext = match history::value_at(context.replica.store(), &then.value)? {
         Value::Sealed(payload) => open(context, state, then, &payload)?,
-        value if is_concealed && !is_published(replacer, &then.key)? => as_secret(&value),
-        value => return Ok(plain_put(&then.key, value)),
+        value if needs_encryption && !is_published(replacer, &then.key)? => as_secret(&value),
+        value => return Ok(planned_put(&then.key, value, needs_encryption)),
     };
     envelopes::seal(&context.keys, state, &then.key, &plaintext)
 }

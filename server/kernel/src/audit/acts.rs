@@ -197,6 +197,9 @@ pub(crate) const SECRETS_TRANSACT: Describe =
 pub(crate) const SECRETS_DESTROY: Describe =
     describe!(v1::SecretDestroyRequest, |entry, it| entry.target(it.key));
 
+pub(crate) const SECRETS_FORGET_HISTORY: Describe =
+    describe!(v1::ForgetHistoryRequest, |entry, it| entry.target(it.key));
+
 pub(crate) const KV_APPROVE: Describe = describe!(v1::ApproveRequest, |entry, it| {
     entry.target(it.key).reason(it.emergency)
 });

@@ -8,6 +8,7 @@ mod capacity;
 mod cluster;
 pub mod expiry;
 mod nodes;
+mod overrides;
 mod processes;
 pub mod replication;
 mod rules;
@@ -71,6 +72,7 @@ pub async fn check(context: &Arc<NodeContext>) -> Result<Checked, Status> {
         findings.extend(processes::findings(&status));
         findings.extend(capacity::findings(&state));
         findings.extend(rules::findings(&state));
+        findings.extend(overrides::findings(&state));
         for finding in &mut findings {
             finding.solution = context.program.advise(&finding.solution);
             if context.program.lacks_unit() {

@@ -1,6 +1,7 @@
 //! Proposals: one is written once, and then only decided.
 
 mod approve;
+pub(crate) mod plaintext;
 mod secrets;
 
 use holdfast_core::{
@@ -86,12 +87,16 @@ pub(super) fn is_still_allowed(
 }
 
 /// Allows new proposals, decisions, and the deletion of those that can no longer be applied.
-pub(crate) fn review(review: &Review<'_>) -> Result<(), Failure> {
+pub(crate) fn review(review: &mut Review<'_>) -> Result<(), Failure> {
+    if plaintext::is_removal(review) {
+        return Ok(());
+    }
     let (secrets, proposals): (Vec<&Key>, Vec<&Key>) = review
         .records(Record::Proposal)
         .partition(|key| proposal::unstaged(key.as_bytes()).is_some());
     for key in &proposals {
         check_transition(review, key).map_err(broken(key))?;
+        plaintext::refuse_in_new(review, key)?;
     }
     secrets::review(review, &proposals, &secrets)
 }

@@ -188,6 +188,10 @@ fn parse_body(body: Wire) -> Result<Body, CommandError> {
             let (epoch, wraps) = keyring::parse_rewrap(rewrap)?;
             Body::Rewrap { epoch, wraps }
         }
+        Wire::ForgetPlain(forget) => {
+            let keys = forget.keys.iter().map(parse_key);
+            Body::ForgetPlain(keys.collect::<Result<_, _>>()?)
+        }
         Wire::SecretDestroy(destroy) => Body::SecretDestroy {
             key: parse_key(&destroy.key)?,
             revision: Revision::new(destroy.revision),
@@ -401,6 +405,9 @@ fn body_to_wire(body: Body) -> Wire {
                     .collect(),
             })
         }
+        Body::ForgetPlain(keys) => Wire::ForgetPlain(wire::ForgetPlain {
+            keys: keys.iter().map(|key| key.to_bytes()).collect(),
+        }),
         Body::SecretDestroy { key, revision } => Wire::SecretDestroy(wire::SecretDestroy {
             key: key.to_bytes(),
             revision: revision.map_or(0, Revision::get),

@@ -23,6 +23,7 @@ mod reserve;
 mod restore;
 mod retention;
 mod rules;
+mod secrecy;
 mod store;
 mod time;
 mod transactions;

@@ -327,17 +327,3 @@ fn unleased_compare_notices_every_change_except_those_of_leased_keys() {
     }
     assert!(result(&mut Store::new(), Body::Transact(if_unleased(0, 0))).succeeded);
 }
-
-#[test]
-fn what_older_members_cannot_parse_needs_version_5_also_if_it_is_nested() {
-    let needed = |then| {
-        let transaction = Transaction {
-            then,
-            ..Transaction::default()
-        };
-        transaction.needed_version()
-    };
-    assert_eq!(needed(vec![put("a", "1"); 512]), 0);
-    assert_eq!(needed(vec![put("a", "1"); 513]), 5);
-    assert_eq!(needed(vec![Operation::Transaction(if_unleased(0, 0))]), 5);
-}

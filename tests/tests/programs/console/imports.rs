@@ -165,8 +165,10 @@ async fn a_destroyed_secret_does_not_return_unasked_whatever_it_looks_like() {
     assert_eq!(forms.value("shop/MOTTO").await, None);
 
     let ran = admin.run(&format!("{import} --plaintext MOTTO")).await;
-    assert!(ran.stderr.contains("was destroyed"), "{ran:?}");
-    assert_eq!(forms.value("shop/MOTTO").await, Some("blue sky".into()));
+    ran.fails(1, &["was destroyed", "--replace-secret"]);
+    assert_eq!(forms.value("shop/MOTTO").await, None);
+    fs::write(&path, "MOTTO=\n").unwrap();
+    admin.ok(&import).await;
 
     // Others learn nothing about keys that they may not read.
     secrets.put("bank/PIN", "1234").await.unwrap();

@@ -132,6 +132,20 @@ pub(super) fn secret_destroy(grants: &Grants, message: &Bytes) -> Result<(), Den
     }
 }
 
+/// The servers would compare a secret with its overrides by the agent's rights, which would let the caller test a guess.
+pub(in crate::socket) fn limit_destruction(grants: &Grants, message: Bytes) -> Bytes {
+    match v1::SecretDestroyRequest::decode(message.clone()) {
+        Ok(mut request)
+            if request.overrides() == v1::OverrideChoice::Compare
+                && !grants.reveals(&secret(&request.key)) =>
+        {
+            request.set_overrides(v1::OverrideChoice::Ask);
+            request.encode_to_vec().into()
+        }
+        _ => message,
+    }
+}
+
 /// Services report on configurations that they may read.
 pub(super) fn fleet_report(grants: &Grants, message: &Bytes) -> Result<(), Denial> {
     let request: v1::FleetReportRequest = decode(message)?;

@@ -189,6 +189,7 @@ pub(super) const METHODS: &[Method] = &[
         Route::Write,
         keys(authorize::secret_destroy),
     ),
+    row("holdfast.v1.Secrets/ForgetHistory", Route::Write, RETENTION),
     row(
         "holdfast.v1.Certificates/Import",
         Route::Write,

@@ -2,7 +2,7 @@
 
 use std::{io::Read as _, path::PathBuf};
 
-use holdfast_client::{Client, Key, PutOptions, Reason, Value, ValueKind, WriteError, formats};
+use holdfast_client::{Client, Key, PutOptions, Value, ValueKind, WriteError, formats};
 use holdfast_os::guarded_fs;
 use serde_json::json;
 
@@ -78,9 +78,6 @@ impl Put {
             .transpose()?;
         let client = session.connect_to_write(self.force).await?;
         let write = PlainWrite::check(&client, &self.key).await?;
-        if !self.replace_secret {
-            write.check_overrides_no_secret()?;
-        }
         let value = match typed {
             Some(value) => value,
             None => self.parse_as_existing(raw, &write, &client).await?,
@@ -118,7 +115,7 @@ impl Put {
     async fn parse_as_existing(
         &self,
         raw: RawValue,
-        write: &PlainWrite<'_>,
+        write: &PlainWrite,
         client: &Client,
     ) -> Result<Value, CommandError> {
         // Only `--type bytes` announces base64. Keys written through etcd have bytes, too.
@@ -140,17 +137,8 @@ impl Put {
         }
     }
 
-    /// Replacing a secret with a plaintext value is usually a mistake, so it needs an option.
     fn failure(&self, error: WriteError) -> CommandError {
         match error {
-            WriteError::Refused {
-                reason: Reason::IsSecret,
-                ..
-            } => CommandError::failed(format!(
-                "{0} is a secret and would become readable as plaintext; nothing was written. Use `kvctl \
-                 secret put {0}`, or add --replace-secret",
-                self.key
-            )),
             error @ WriteError::Conflict { .. } if self.if_revision == Some(0) => {
                 CommandError::from(error).context("the key exists, and `kvctl put` replaces it")
             }

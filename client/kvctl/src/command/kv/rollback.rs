@@ -251,6 +251,7 @@ async fn show_changes(
     // A preview cannot contain secrets, and a certificate is not whole without its key.
     let is_whole = plain.clone().count() == differences.len();
     let plain = plain.filter(|one| is_whole || Record::possible_at(one.key.as_bytes()).is_none());
+    let plain = plain.filter(|one| !remarks.secrets.contains(&one.key));
     let restored = plain.map(|one| {
         (
             &one.key,

@@ -1,9 +1,11 @@
 //! `secret destroy`: deletes the encryption keys of secret versions.
 
-use holdfast_client::{Client, DestroyOptions, Key, Revision};
+use holdfast_client::{
+    Client, DestroyOptions, HistoryOptions, Key, Revision, Version,
+    kv::{Destroyed, OverrideChoice},
+};
 use serde_json::json;
 
-use super::plain_versions;
 use crate::{
     convert::{
         arguments::{ArgExt as _, parse_key, parse_revision},
@@ -31,6 +33,10 @@ pub(crate) struct Destroy {
     #[arg(long, value_parser = parse_revision)]
     revision: Option<Revision>,
 
+    /// Whether the overrides of the key go or stay [default: those with the same value go, which needs the right to reveal]
+    #[arg(long, value_name = "CHOICE")]
+    overrides: Option<Overrides>,
+
     /// Do not ask for confirmation
     #[arg(long)]
     yes: bool,
@@ -38,6 +44,14 @@ pub(crate) struct Destroy {
     /// Note that is stored in the key's history, not encrypted
     #[arg(long, optional_text())]
     note: String,
+}
+
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+enum Overrides {
+    /// Destroy all their versions
+    Destroy,
+    /// Leave them as they are
+    Keep,
 }
 
 impl Destroy {
@@ -51,24 +65,57 @@ impl Destroy {
         };
         let client = session.connect().await?;
         let secrets = client.secrets();
-        let destroyed = secrets.destroy(self.key.clone(), options).await?;
+        let overrides = match self.overrides {
+            None => OverrideChoice::SameValue,
+            Some(Overrides::Destroy) => OverrideChoice::Destroy,
+            Some(Overrides::Keep) => OverrideChoice::Keep,
+        };
+        let destroyed = secrets.destroy_with_overrides(self.key.clone(), options, overrides);
+        let destroyed = destroyed.await?;
         self.warn_of_leftovers(session, &client).await;
+        self.report(session, &destroyed)
+    }
+
+    fn report(&self, session: &Session, destroyed: &Destroyed) -> Result<(), CommandError> {
         if session.is_json() {
-            let json = join(KeyView::new(&self.key), json!({ "destroyed": destroyed }));
-            return session.output.json(&json);
+            let views = |keys: &[Key]| json!(Vec::from_iter(keys.iter().map(KeyView::new)));
+            let fields = json!({
+                "destroyed": destroyed.versions,
+                "destroyed_overrides": views(&destroyed.destroyed_overrides),
+                "kept_overrides": views(&destroyed.kept_overrides),
+            });
+            return session.output.json(&join(KeyView::new(&self.key), fields));
         }
-        session.output.info(format_args!(
+        let output = &session.output;
+        output.info(format_args!(
             "{} of {} destroyed; backups made earlier still contain it",
-            count(destroyed, "version"),
+            count(destroyed.versions, "version"),
             self.key
         ));
+        for key in &destroyed.destroyed_overrides {
+            output.info(format_args!("also destroyed in the override {key}"));
+        }
+        let why = if self.overrides.is_none() {
+            ", because it has another value"
+        } else {
+            ""
+        };
+        for key in &destroyed.kept_overrides {
+            output.info(format_args!("the override {key} stays{why}"));
+        }
         Ok(())
     }
 
     /// Values from before the key was a secret have no encryption key to destroy.
     async fn warn_of_leftovers(&self, session: &Session, client: &Client) {
         // Who may destroy a secret may not be allowed to read.
-        if let Ok(plain @ 1..) = plain_versions::number(client, &self.key).await {
+        let history = client.key_history(self.key.clone(), HistoryOptions::default());
+        let Ok(history) = history.await else { return };
+        // The cluster serves such a version as a secret without a digest.
+        let is_plain = |version: &&Version| {
+            !version.deleted && (version.digest.is_empty() || !version.entry.is_secret())
+        };
+        if let plain @ 1.. = history.versions.iter().filter(is_plain).count() {
             session.output.warn(format_args!(
                 "{} of {} from before it was a secret can still be revealed from its history; change the password if it \
                  is still in use",
@@ -82,6 +129,11 @@ impl Destroy {
         let what = match self.revision {
             Some(revision) => format!("the version of {} written at revision {revision}", self.key),
             None => format!("all versions of {} and the key", self.key),
+        };
+        let what = match self.overrides {
+            None => format!("{what}, with any overrides of the same value,"),
+            Some(Overrides::Destroy) => format!("{what}, with all its overrides,"),
+            Some(Overrides::Keep) => what,
         };
         let Some(prompt) = Prompt::detect() else {
             return Err(CommandError::usage(format!(

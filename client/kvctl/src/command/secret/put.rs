@@ -2,17 +2,20 @@
 
 use std::{io::IsTerminal as _, path::PathBuf};
 
-use holdfast_client::{Key, Secret, SecretPutOptions, ValueKind, limits};
+use holdfast_client::{Client, Key, Secret, SecretPutOptions, ValueKind, kv::Remark, limits};
 use holdfast_model::secret::type_of;
 
-use super::plain_versions;
 use crate::{
     command::kv::change,
-    convert::arguments::{ArgExt as _, expected, parse_key},
+    convert::{
+        arguments::{ArgExt as _, expected, parse_key},
+        text::count,
+    },
     error::CommandError,
     plain_write::check_key_of_secret,
     plaintext::{self, SecretArgument},
     prompt::Prompt,
+    remarks,
     session::Session,
 };
 
@@ -53,7 +56,7 @@ pub(crate) struct Put {
     #[arg(long, value_name = "REVISION")]
     if_revision: Option<u64>,
 
-    /// Remove the older versions of the key from its history, if one of them is plaintext. Needs the role admin
+    /// Remove the plaintext of the key and of its overrides from the history, and the proposals that have it. Needs the role admin
     #[arg(long)]
     forget_history: bool,
 
@@ -95,21 +98,49 @@ impl Put {
             note: self.note.clone(),
             ..SecretPutOptions::default()
         };
-        let secrets = client.secrets();
-        let copy = secret.clone();
-        let written = secrets.put_with(self.key.clone(), secret, options).await?;
-        crate::similar_keys::warn(&session.output, &client, [&self.key]).await;
-        let revision = written.revision;
-        super::written(session, &self.key, written)?;
-        if !self.forget_history {
-            return Ok(());
+        if self.forget_history {
+            return self
+                .replace_plaintext(session, &client, secret, options)
+                .await;
         }
-        let forgotten = plain_versions::forget(&client, &self.key, copy, revision).await;
+        self.write(session, &client, secret, options).await
+    }
+
+    async fn write(
+        &self,
+        session: &Session,
+        client: &Client,
+        secret: Secret,
+        options: SecretPutOptions,
+    ) -> Result<(), CommandError> {
+        let secrets = client.secrets();
+        let written = secrets.put_with(self.key.clone(), secret, options).await?;
+        crate::similar_keys::warn(&session.output, client, [&self.key]).await;
+        super::written(session, &self.key, written)
+    }
+
+    async fn replace_plaintext(
+        &self,
+        session: &Session,
+        client: &Client,
+        secret: Secret,
+        options: SecretPutOptions,
+    ) -> Result<(), CommandError> {
+        let output = session.output.share();
+        let client = client.with_remarks(move |remark| match remark {
+            Remark::PlainInProposal { .. } => {}
+            other => remarks::show(&output, &other),
+        });
+        self.write(session, &client, secret, options).await?;
+        let forgotten = client.secrets().forget_history(self.key.clone()).await;
         let context = "the secret is stored, but --forget-history has failed";
-        if forgotten.map_err(|error| error.context(context))? {
-            session
-                .output
-                .info("the older versions were removed; backups made earlier still contain them");
+        let forgotten = forgotten.map_err(|error| CommandError::from(error).context(context))?;
+        if forgotten.keys + forgotten.proposals > 0 {
+            session.output.info(format_args!(
+                "the older versions of {} and {} were removed; backups made earlier still contain them",
+                count(forgotten.keys, "key"),
+                count(forgotten.proposals, "proposal"),
+            ));
         }
         Ok(())
     }

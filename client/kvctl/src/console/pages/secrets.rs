@@ -23,7 +23,7 @@ use crate::{
     error::CommandError,
     output::Output,
     plaintext::is_printable,
-    reverts,
+    remarks,
 };
 
 pub(super) async fn list(console: &Console, request: &Request) -> Outcome {
@@ -139,7 +139,7 @@ pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
         "Your roles do not allow listing the versions."
     };
     let output = Output::collecting();
-    reverts::warn(&output, &console.client, [&key]).await;
+    remarks::warn_before(&output, &console.client, [&key]).await;
     let content = html! {
         div.toolbar { (keys::breadcrumbs("secrets", key.as_bytes())) }
         @if may_reveal {

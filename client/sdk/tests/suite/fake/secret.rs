@@ -128,6 +128,13 @@ impl v1::secrets_server::Secrets for Context {
         Err(Status::unimplemented("not in this test"))
     }
 
+    async fn forget_history(
+        &self,
+        _: Request<v1::ForgetHistoryRequest>,
+    ) -> Result<Response<v1::ForgetHistoryResponse>, Status> {
+        Err(Status::unimplemented("the tests of real nodes cover it"))
+    }
+
     async fn destroy(
         &self,
         request: Request<v1::SecretDestroyRequest>,
@@ -149,6 +156,7 @@ impl v1::secrets_server::Secrets for Context {
         Ok(Response::new(v1::SecretDestroyResponse {
             header: self.header(),
             destroyed,
+            ..Default::default()
         }))
     }
 }

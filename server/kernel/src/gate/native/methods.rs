@@ -41,7 +41,7 @@ pub(super) const METHODS: &[Method] = &[
     Method::new(action::APPROVE, keys(&[Write]))
         .writes()
         .described(acts::KV_APPROVE),
-    Method::new("holdfast.v1.Kv/Check", keys(&[Read])),
+    Method::new("holdfast.v1.Kv/Check", keys(&[Read, List, Write, Delete])),
     Method::new("holdfast.v1.Kv/Compact", cluster(AdminHistory)).admin(acts::KV_COMPACT),
     Method::new("holdfast.v1.Kv/SetRetention", cluster(AdminHistory)).admin(acts::KV_SET_RETENTION),
     Method::new(action::WATCH, keys(&[Read])),
@@ -106,6 +106,8 @@ pub(super) const METHODS: &[Method] = &[
         .writes()
         .described(acts::SECRETS_TRANSACT),
     Method::new(action::SECRET_DESTROY, keys(&[Delete])).described(acts::SECRETS_DESTROY),
+    Method::new("holdfast.v1.Secrets/ForgetHistory", cluster(AdminHistory))
+        .admin(acts::SECRETS_FORGET_HISTORY),
     Method::new("holdfast.v1.Certificates/Import", keys(&[Write])),
     Method::new("holdfast.v1.Certificates/Issue", keys(&[Write])),
     Method::new("holdfast.v1.Certificates/Request", keys(&[Write])),

@@ -174,9 +174,9 @@ fn user_agent(generation: u64) -> String {
     format!("{AGENT}{generation} {RELEASE}{NUMBER}")
 }
 
-/// Whether the node that has sent a request names its release, and so need not be asked for it.
+/// Whether the node that has sent a request names this release or a later one, and so need not be asked for it.
 pub(crate) fn names_release(headers: &http::HeaderMap) -> bool {
-    word_after(RELEASE, headers).is_some()
+    word_after(RELEASE, headers).is_some_and(release::Release::has_newest_version)
 }
 
 /// The generation of the node that has sent a request. It is in the user agent, which a channel adds to every request.

@@ -17,7 +17,7 @@ use tonic::{Status, transport::Channel};
 
 use crate::status::Reason;
 
-/// The version that a peer reports, such as `0.2.4+1a2b3c4d`.
+/// The version that a peer reports, such as `0.3.0+1a2b3c4d`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Release(String);
 
@@ -32,6 +32,11 @@ impl Release {
 
     pub fn is_too_old(&self) -> bool {
         numbers(&self.0) < numbers(OLDEST_PEER)
+    }
+
+    /// Whether it knows [`COMMANDS_VERSION`].
+    pub(super) fn has_newest_version(version: &str) -> bool {
+        numbers(version) >= numbers(FIRST_OF_VERSION)
     }
 
     /// Explains why a node of this release is refused.
@@ -100,7 +105,7 @@ impl PeerReleases {
     }
 
     fn refuses(&self, release: &Release) -> bool {
-        let lacks_version = numbers(&release.0) < numbers(FIRST_OF_VERSION);
+        let lacks_version = !Release::has_newest_version(&release.0);
         release.is_too_old() || (lacks_version && self.refuses_previous.load(Ordering::Relaxed))
     }
 
@@ -131,11 +136,11 @@ fn numbers(version: &str) -> Vec<u32> {
 }
 
 /// The previous release.
-const OLDEST_PEER: &str = "0.2.4";
+const OLDEST_PEER: &str = "0.3.0";
 /// The first release that knows [`COMMANDS_VERSION`].
-const FIRST_OF_VERSION: &str = "0.3.0";
+const FIRST_OF_VERSION: &str = "0.4.0";
 /// HTTP/2 under another name in the TLS handshake, which only nodes of this release or a later one know.
-pub(super) const PROTOCOL: &[u8] = b"holdfast-peer/1";
+pub(super) const PROTOCOL: &[u8] = b"holdfast-peer/2";
 /// Consensus tries a refused peer again several times a second.
 const ASK_INTERVAL: Duration = Duration::from_secs(1);
 

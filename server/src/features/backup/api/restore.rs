@@ -14,7 +14,10 @@ use holdfast_kernel::{
     admission::{records, review::rehearse_all},
     api::{
         convert,
-        range_write::{Plan, RangeWrite, as_secret, is_leased, is_published, is_secret, plain_put},
+        range_write::{
+            Plan, RangeWrite, as_secret, is_leased, is_published, is_secret, needs_encryption,
+            planned_put,
+        },
     },
     audit::{Entry as AuditEntry, action},
     context::{NodeContext, deadline},
@@ -231,7 +234,7 @@ impl Planner {
             !has_lease && !is_spared
         };
         for (key, entry) in self.backup.range(&self.range).filter(is_included) {
-            if let Some(put) = self.put(state, key, entry)? {
+            if let Some(put) = self.put(state, &draft.plan, key, entry)? {
                 if put.seal.is_some() && was_destroyed(state, key, entry) {
                     draft.warnings.push(format!("the secret {key} was destroyed, and this restore brings it back; if it has leaked, destroy it again"));
                 }
@@ -251,14 +254,23 @@ impl Planner {
     fn put(
         &self,
         state: &State,
+        plan: &Plan,
         key: &Key,
         then: &Entry,
     ) -> Result<Option<v1::PutOperation>, Status> {
         let now = state.get(key.as_bytes());
         let was_plain = !matches!(then.value, Value::Sealed(_));
-        if was_plain && self.stays_plain(state, key, then)? {
-            let differs = now.is_none_or(|now| now.value != then.value);
-            return Ok(differs.then(|| plain_put(key, then.value.clone())));
+        if was_plain {
+            let is_sealed =
+                |key: &[u8]| matches!(plan.get(key), Some(Some(put)) if put.seal.is_some());
+            // The backup may be of a lost history, whose revisions do not tell what has followed.
+            let encrypts =
+                is_secret(state, key) || needs_encryption(state, key, &then.meta, is_sealed);
+            let replacer = self.replacer.as_ref().map(|caller| caller.permit(state));
+            if !encrypts || is_published(replacer.as_ref(), key)? {
+                let differs = now.is_none_or(|now| now.value != then.value);
+                return Ok(differs.then(|| planned_put(key, then.value.clone(), encrypts)));
+            }
         }
         let keyring = self.context.keys.opened(state)?;
         let wanted = match self.saved_secret(state, key)? {
@@ -274,15 +286,6 @@ impl Planner {
             return Ok(None);
         }
         envelopes::seal(&self.context.keys, state, key, &wanted).map(Some)
-    }
-
-    fn stays_plain(&self, state: &State, key: &Key, then: &Entry) -> Result<bool, Status> {
-        // The backup may be of a lost history, whose revisions do not tell what has followed.
-        if !is_secret(state, key) && !state.is_concealed(key, &then.meta) {
-            return Ok(true);
-        }
-        let replacer = self.replacer.as_ref().map(|caller| caller.permit(state));
-        is_published(replacer.as_ref(), key)
     }
 
     fn saved_secret(&self, state: &State, key: &Key) -> Result<Option<SecretBytes>, Status> {

@@ -25,13 +25,13 @@ use tonic::Status;
 
 use crate::features::changes::open_staged;
 
-/// `Kv.Approve`. Returns the revision.
+/// `Kv.Approve`.
 pub(crate) async fn approve(
     context: &Arc<NodeContext>,
     request: v1::ApproveRequest,
     caller: &Caller,
     deadline: Instant,
-) -> Result<u64, Status> {
+) -> Result<v1::ApproveResponse, Status> {
     let act = Entry::by_caller(caller.who(), action::APPROVE)
         .target(request.key.clone())
         .revision(request.revision)
@@ -47,7 +47,11 @@ async fn check_and_apply(
     caller: &Caller,
     act: Entry,
     deadline: Instant,
-) -> Result<u64, Status> {
+) -> Result<v1::ApproveResponse, Status> {
+    let response = |revision, remarks| v1::ApproveResponse {
+        header: context.header_with(revision, remarks),
+        revision,
+    };
     let key = Key::new(&request.key).map_err(invalid)?;
     let read_at = Revision::new(request.revision)
         .ok_or_else(|| invalid("the revision of the proposal is missing"))?;
@@ -73,9 +77,11 @@ async fn check_and_apply(
             deadline,
         )
         .await?;
-        return applied.ok_or_else(|| {
-            Reason::Conflict.status("the proposal has changed since you read it; read it again")
-        });
+        return applied
+            .map(|revision| response(revision, Vec::new()))
+            .ok_or_else(|| {
+                Reason::Conflict.status("the proposal has changed since you read it; read it again")
+            });
     };
     if records::kind(&state, &key) != Some(Record::Proposal) {
         return Err(invalid(format!("{key} is not a proposal")));
@@ -158,13 +164,14 @@ async fn check_and_apply(
         .audit
         .record(act.allowed("may approve all its keys"))
         .await?;
+    let remarks = context.remarks(&write);
     let Some(revision) = apply(context, write, deadline).await? else {
         return Err(context.read(|state| conflict(state, &key, &change)));
     };
     if is_alone {
         tracing::warn!(name = %key, author = %caller.author(), reason, "a change was applied without approval");
     }
-    Ok(revision)
+    Ok(response(revision, remarks))
 }
 
 fn start_rollout(

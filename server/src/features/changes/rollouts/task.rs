@@ -109,7 +109,9 @@ async fn advance(
         Decision::Finish => match finish(context, state, rollout, record).await {
             // A schema or another key has changed since the start.
             Err(status)
-                if Reason::Schema.is_of(&status) || status.code() == Code::InvalidArgument =>
+                if Reason::Schema.is_of(&status)
+                    || Reason::IsSecret.is_of(&status)
+                    || status.code() == Code::InvalidArgument =>
             {
                 revert(status.message())
             }

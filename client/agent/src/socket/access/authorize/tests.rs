@@ -187,6 +187,7 @@ const WRITES: &[Case] = &[
                 key: format!("{at}a").into(),
                 ..Default::default()
             }],
+            encrypt_overrides: true,
         }
         .encode_to_vec()
     }),

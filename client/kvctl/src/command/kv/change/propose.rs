@@ -78,7 +78,6 @@ impl Propose {
                 let value = match (&self.value, self.delete) {
                     (Some(text), _) => {
                         let write = PlainWrite::check(&client, key).await?;
-                        write.check_overrides_no_secret()?;
                         let inherited = write.inherited_kind().map(|(_, kind)| kind);
                         let present = client.get(key.clone()).await?;
                         let present = present.map(|found| found.value().kind());

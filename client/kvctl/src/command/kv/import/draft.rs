@@ -18,7 +18,7 @@ use super::{
 use crate::{
     error::CommandError,
     output::Output,
-    reverts,
+    remarks,
     schemas::{self, Schemas},
     similar_keys,
 };
@@ -166,7 +166,7 @@ impl Decided {
         let added = Vec::from_iter(added.map(|change| &change.key).chain(secrets));
         similar_keys::warn(output, client, added).await;
         let changed = plan.changes().iter().map(|change| &change.key);
-        reverts::warn(output, client, Vec::from_iter(changed.chain(secrets))).await;
+        remarks::warn_before(output, client, Vec::from_iter(changed.chain(secrets))).await;
         Ok(())
     }
 

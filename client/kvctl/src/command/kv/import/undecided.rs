@@ -148,18 +148,24 @@ impl Undecided {
             0 => String::new(),
             more => format!(", and {more} more"),
         };
-        let with = |option: &str| {
-            let options = named
+        let with = |option: &str, names: &[&String]| {
+            let options = names
                 .iter()
                 .map(|name| format!("{option} {}", pattern_for(name)));
             Vec::from_iter(options).join(" ")
         };
+        let mut names = Vec::from_iter(named);
+        let encrypting = with("--secret", &names);
+        // The nodes refuse plaintext for the others.
+        names.retain(|name| !self.destroyed.contains(&format!("{}{name}", self.prefix)));
+        let showing = match with("--plaintext", &names) {
+            options if options.is_empty() => options,
+            options => format!(". To let all readers see them, add {options}"),
+        };
         (!named.is_empty()).then(|| {
             format!(
-                "these look like secrets: {}{more}. To encrypt them, add {}. To let all readers see them, add {}",
-                keys.join(", "),
-                with("--secret"),
-                with("--plaintext")
+                "these look like secrets: {}{more}. To encrypt them, add {encrypting}{showing}",
+                keys.join(", ")
             )
         })
     }

@@ -15,7 +15,7 @@ use crate::{
     },
     convert::{arguments::expected, text::escape_lines},
     output::Output,
-    reverts,
+    remarks,
 };
 
 pub(in crate::console::pages) async fn show(console: &Console, request: &Request) -> Outcome {
@@ -44,7 +44,7 @@ pub(in crate::console::pages) async fn show(console: &Console, request: &Request
         Tone::Neutral.message("Your roles do not allow listing the versions of this key.")
     };
     let output = Output::collecting();
-    let rollout = reverts::warn(&output, client, [&key]).await;
+    let rollout = remarks::warn_before(&output, client, [&key]).await;
     let name = keys::name(key.as_bytes());
     let content = html! {
         div.toolbar {

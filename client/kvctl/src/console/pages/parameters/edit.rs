@@ -26,7 +26,7 @@ use crate::{
     output::Output,
     passwords::looks_secret,
     plain_write::PlainWrite,
-    reverts,
+    remarks,
     schemas::{Schemas, warn_about_refused},
 };
 
@@ -117,7 +117,7 @@ async fn write(
     key: &Key,
     draft: &Draft,
 ) -> Result<Option<Reply>, CommandError> {
-    check(console, key).await?;
+    PlainWrite::check(&console.client, key).await?;
     let target = Target::of(console, key).await?;
     if target.revision() != draft.revision {
         return Ok(None);
@@ -173,7 +173,7 @@ async fn write(
 async fn difference(console: &Console, key: &Key, draft: &mut Draft) -> Outcome {
     let target = Target::of(console, key).await?;
     let current = &target.current;
-    let write = check(console, key).await?;
+    let write = PlainWrite::check(&console.client, key).await?;
     let schemas = schemas(console, key).await;
     if current.is_none() && draft.kind == ValueKind::Text {
         take_expected_kind(draft, &write, schemas.kind(key))?;
@@ -184,7 +184,7 @@ async fn difference(console: &Console, key: &Key, draft: &mut Draft) -> Outcome 
     let output = Output::collecting();
     schemas.warn_about_unknown(&output, [key]);
     crate::similar_keys::warn(&output, &console.client, [key]).await;
-    let rollout = reverts::warn(&output, &console.client, [key]).await;
+    let rollout = remarks::warn_before(&output, &console.client, [key]).await;
     if !target.rights.may_read && (current.is_some() || !target.rights.may_list) {
         output.warn("your roles do not allow reading the value that this replaces");
     }
@@ -230,7 +230,7 @@ async fn difference(console: &Console, key: &Key, draft: &mut Draft) -> Outcome 
 /// Gives the text of a new key the type of the key that it overrides, or else that of its schema.
 fn take_expected_kind(
     draft: &mut Draft,
-    write: &PlainWrite<'_>,
+    write: &PlainWrite,
     of_schema: Option<ValueKind>,
 ) -> Result<(), CommandError> {
     let parse = |kind| value::parse(RawValue::Bytes(draft.text.clone().into()), Some(kind));
@@ -241,12 +241,6 @@ fn take_expected_kind(
         (draft.kind, draft.is_text) = (kind, kind == ValueKind::Bytes);
     }
     Ok(())
-}
-
-async fn check<'a>(console: &Console, key: &'a Key) -> Result<PlainWrite<'a>, CommandError> {
-    let write = PlainWrite::check(&console.client, key).await?;
-    write.check_overrides_no_secret()?;
-    Ok(write)
 }
 
 /// If the present value looks like a secret too, someone has already chosen plaintext. A secret would lose its lease.

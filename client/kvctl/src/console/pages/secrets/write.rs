@@ -14,7 +14,7 @@ use crate::{
     error::CommandError,
     output::Output,
     plain_write::check_key_of_secret,
-    reverts, similar_keys,
+    remarks, similar_keys,
 };
 
 pub(in crate::console::pages) fn create(request: &Request) -> Reply {
@@ -74,7 +74,7 @@ pub(in crate::console::pages) async fn save(console: &Console, request: &Request
 /// This form has no review that could warn.
 async fn check_no_rollout(console: &Console, key: &Key) -> Result<(), CommandError> {
     let output = Output::collecting();
-    reverts::warn(&output, &console.client, [key]).await;
+    remarks::warn_before(&output, &console.client, [key]).await;
     match output.into_warnings().first() {
         Some(warning) => Err(CommandError::failed(format!(
             "{warning}; nothing was saved, wait for its end or revert it on the page Changes"

@@ -18,8 +18,7 @@ pub enum SaveError {
     /// A field cannot be stored so that it reads back as it is in the form.
     #[error("{0}; nothing was saved")]
     Field(FieldError),
-    /// The save writes and deletes more keys than fit into one transaction. Or the settings have
-    /// more than 511 keys, and the cluster has a node from before release 0.3.0.
+    /// The save writes and deletes more keys than fit into one transaction.
     #[error("{}", too_many_keys(*keys, *max))]
     #[non_exhaustive]
     TooManyKeys {

@@ -1,20 +1,20 @@
 //! Reads the keys of a prefix, and writes them if they are unchanged: in a cluster, or in a [`MemoryStore`].
 
-use std::{collections::BTreeSet, sync::Arc, time::Instant};
+use std::{collections::BTreeSet, sync::Arc};
 
 use aws_lc_rs::digest::{Context, SHA256};
+
+use holdfast_model::secret;
+use holdfast_proto::overrides;
 
 use super::SaveError;
 use crate::{
     Client, Condition, Entry, Key, KeyRange, Mirror, Operation, RangeOptions, ReadError, Reason,
-    RevealOptions, Revision, Secret, Transaction, WriteError,
-    config::{
-        typed::{
-            keys::{Keys, Write},
-            memory::MemoryStore,
-            plain_secrets,
-        },
-        values::{no_new_keys, too_busy},
+    RevealOptions, Revision, Secret, Transaction,
+    config::typed::{
+        keys::{Keys, Write},
+        memory::MemoryStore,
+        plain_secrets,
     },
     limits,
 };
@@ -175,21 +175,18 @@ async fn write(
     let mut written = Vec::new();
     for (key, write) in draft.writes_since(stored) {
         transaction = transaction.then(match write {
+            Write::Plain(value) if overrides_secret(draft, &key) => {
+                Operation::put_secret(&key, secret::from_value(&value))
+            }
             Write::Plain(value) => Operation::put(&key, value).replacing_secret(),
             Write::Secret(secret) => Operation::put_secret(&key, secret),
             Write::Deletion => Operation::delete(&key),
         });
         written.push(key);
     }
-    let keys = stored.stored().count().max(draft.stored().count());
-    let keys = keys.max(written.len());
-    if keys <= MAX_SINGLE_CONDITIONS {
-        return write_if_each_unchanged(client, prefix, stored, transaction, &written, note).await;
-    }
-
     let (range, count) = (KeyRange::prefix(prefix), stored.stored().count() as u64);
     let unchanged = Condition::unleased_unchanged(range, stored.revision, count);
-    transaction = transaction.when(unchanged.clone());
+    transaction = transaction.when(unchanged);
     // A running program may have taken such a key meanwhile, and the write would end its lease.
     for created in written
         .iter()
@@ -197,63 +194,18 @@ async fn write(
     {
         transaction = transaction.when(Condition::absent(created));
     }
-    match client.transact(transaction, note).await {
-        Ok(transacted) if transacted.succeeded => Ok(transacted.revision),
-        Ok(_) => Err(SaveError::Conflict),
-        Err(error) if may_be_too_new(&error) && is_refused_alone(client, unchanged).await => {
-            let max = MAX_SINGLE_CONDITIONS;
-            Err(SaveError::TooManyKeys { keys, max })
-        }
-        Err(error) => Err(error.into()),
+    let transacted = client.transact(transaction, note).await?;
+    if transacted.succeeded {
+        Ok(transacted.revision)
+    } else {
+        Err(SaveError::Conflict)
     }
 }
 
-/// Works before cluster version 5. A new leased key also fails the condition on the range. It is no conflict, so the write
-/// is repeated.
-async fn write_if_each_unchanged(
-    client: &Client,
-    prefix: &str,
-    stored: &Keys,
-    mut transaction: Transaction,
-    written: &[Key],
-    note: String,
-) -> Result<u64, SaveError> {
-    for entry in stored.stored() {
-        transaction = transaction.when(Condition::modified_at(&entry.key, entry.modified));
-    }
-    let deadline = Instant::now() + client.timeout();
-    let mut revision = stored.revision;
-    while Instant::now() < deadline {
-        let attempt = transaction.clone().when(no_new_keys(prefix, revision));
-        let transacted = client.transact(attempt, note.clone()).await?;
-        if transacted.succeeded {
-            return Ok(transacted.revision);
-        }
-        let now = read(client, prefix, None).await?;
-        let would_end_lease = written.iter().any(|key| now.is_leased(key));
-        if would_end_lease || digest(prefix, &now) != digest(prefix, stored) {
-            return Err(SaveError::Conflict);
-        }
-        revision = now.revision;
-    }
-    Err(too_busy(prefix).into())
-}
-
-/// How old nodes, and new ones before cluster version 5, refuse a large save. These errors also have other causes.
-fn may_be_too_new(error: &WriteError) -> bool {
-    matches!(
-        error,
-        WriteError::Refused {
-            reason: Reason::Invalid | Reason::TooLarge | Reason::TooMany,
-            ..
-        }
-    )
-}
-
-/// Unlike a question for the cluster's version, this needs no further right.
-async fn is_refused_alone(client: &Client, condition: Condition) -> bool {
-    let tried = client.transact(Transaction::new().when(condition), "");
-    tried.await.is_err_and(|error| may_be_too_new(&error))
+/// The form has decided which of its settings are plain, but an override follows its setting.
+fn overrides_secret(draft: &Keys, key: &Key) -> bool {
+    let setting = overrides::setting_of(key.as_bytes()).and_then(|it| draft.entries.get(it));
+    setting.is_some_and(|entry| entry.is_secret())
 }
 
 /// Whether a reveal has failed because of its secret, and not because of the cluster.
@@ -273,5 +225,3 @@ fn is_about_secret(error: &ReadError) -> bool {
 
 /// The keys that a save can write and delete. Each new key needs a condition, and the range needs one.
 pub(super) const MAX_CHANGES: usize = limits::LARGE_TRANSACTION_OPERATIONS - 1;
-/// Up to this number of keys, each gets its own condition.
-const MAX_SINGLE_CONDITIONS: usize = limits::TRANSACTION_OPERATIONS - 1;

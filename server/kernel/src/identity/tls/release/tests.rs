@@ -18,13 +18,13 @@ use crate::identity::tls::{
 #[test]
 fn releases_are_compared_by_their_numbers() {
     let is_too_old = |version: &str| Release(version.to_owned()).is_too_old();
-    for version in ["", "0.1.0", "0.2.3", "0.2.3+8113dfc4", "0.2.0+00000005"] {
+    for version in ["", "0.1.0", "0.2.4", "0.2.4+b953e546", "0.2.0+00000005"] {
         assert!(is_too_old(version), "{version}");
     }
     for version in [
-        "0.2.4",
-        "0.2.4+b953e546",
-        "0.2.10",
+        "0.3.0",
+        "0.3.0+164e32fa",
+        "0.3.10",
         "0.10.0",
         "1.0.0-rc.1",
         NUMBER,
@@ -38,9 +38,9 @@ async fn a_channel_reaches_only_a_peer_that_is_new_enough() {
     let authority = cluster("c1");
     let [one, two] = ["n1", "n2"].map(|name| node(&authority, name, SystemTime::now()));
     for (protocol, version, is_raised, is_reached) in [
-        (HTTP2, "0.2.3", false, false),
-        (HTTP2, "0.2.4", false, true),
-        (HTTP2, "0.2.4", true, false),
+        (HTTP2, "0.2.4", false, false),
+        (HTTP2, "0.3.0", false, true),
+        (HTTP2, "0.3.0", true, false),
         (PROTOCOL, NUMBER, true, true),
     ] {
         let peer = PeerNode {
