@@ -2,7 +2,8 @@
 //! dialects, the `.config` of .NET, and the exports of Consul and etcd.
 //!
 //! Programs use this crate as `holdfast_client::formats`, whose documentation describes the names and types of each
-//! format. Each format has a module with its parser and its writer; [`SettingsFile`] selects them.
+//! format. Each format has a module with its parser and its writer; [`SettingsFile`] selects them. [`passwords`] recognises
+//! the values that are probably secrets.
 //!
 //! Invariants:
 //!
@@ -14,6 +15,7 @@
 //! Not here: the file system, a client, and the plan of an import.
 
 pub mod limits;
+pub mod passwords;
 
 mod dialect;
 mod document;

@@ -10,7 +10,7 @@
 //! * `selection`: the keys that a prefix selects.
 //! * `output`: results on standard output, messages on standard error.
 //! * `schemas`: what services expect of a key.
-//! * `passwords`: which plain values are probably secrets.
+//! * `new_password`: the question about one value that looks like a secret.
 //! * `plain_write`: the checks before one plain value is written.
 //! * `similar_keys`: other spellings of a key.
 //! * `renewal`: the certificate of the context in use.
@@ -32,8 +32,8 @@ mod convert;
 mod default_context;
 mod error;
 mod etcd;
+mod new_password;
 mod output;
-mod passwords;
 mod plain_write;
 mod plaintext;
 mod progress;

@@ -35,6 +35,10 @@ impl PlainWrite {
             (base, value) => Some((base, value.kind())),
         }
     }
+
+    pub(crate) fn overrides_secret(&self) -> bool {
+        matches!(self.overridden, Some((_, Value::Sealed(_))))
+    }
 }
 
 /// Fails unless a secret can have this key.

@@ -10,6 +10,7 @@ mod lists;
 mod logins;
 pub(crate) mod lost_history;
 mod lost_keys;
+mod placeholders;
 mod polling;
 mod rights;
 mod transit;

@@ -13,6 +13,7 @@ mod overview;
 mod parameters;
 mod safe_defaults;
 mod scale;
+mod secrets;
 mod served;
 mod services;
 mod sign_in;

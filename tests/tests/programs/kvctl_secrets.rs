@@ -172,7 +172,9 @@ async fn the_plaintext_of_a_later_secret_can_be_removed_from_the_history() {
         shown.success()
     };
     for value in ["hunter1", "hunter2"] {
-        kvctl(&context, &["put", "s/token", value]).await.success();
+        kvctl(&context, &["put", "s/token", value, "--plaintext"])
+            .await
+            .success();
     }
     let put = kvctl_with_input(&context, &["secret", "put", "s/token", "-"], b"hunter2").await;
     assert!(!put.stderr.contains("warning"), "{put:?}");

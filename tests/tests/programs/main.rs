@@ -14,6 +14,7 @@ mod kvctl_conventions;
 mod kvctl_json;
 mod kvctl_newcomer;
 mod kvctl_overrides;
+mod kvctl_passwords;
 mod kvctl_roles;
 mod kvctl_safety;
 mod kvctl_secrets;

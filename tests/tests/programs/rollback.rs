@@ -75,7 +75,10 @@ async fn a_file_and_its_secrets_are_one_revision() {
 async fn a_secret_becomes_plaintext_only_on_request() {
     let (cluster, admin) = with_secrets().await;
     let client = cluster.client().await.unwrap();
-    let then = admin.json("put app/pin 1234 --type integer").await["revision"].take();
+    let then = admin
+        .json("put app/pin 1234 --type integer --plaintext")
+        .await["revision"]
+        .take();
     let rollback = format!("rollback --prefix app --to {then}");
     for command in [&rollback, &back_up(&cluster, &admin).await] {
         for is_deleted in [false, true] {
@@ -195,7 +198,9 @@ async fn large_changes_are_checked_and_then_written_in_batches() {
 async fn a_secret_keeps_the_type_of_the_parameter_or_document_that_it_replaces() {
     let (cluster, admin) = with_secrets().await;
     let secrets = cluster.client().await.unwrap().secrets();
-    admin.ok("put app/pin 1234 --type integer").await;
+    admin
+        .ok("put app/pin 1234 --type integer --plaintext")
+        .await;
     admin.ok("put app/word 1234 --type integer").await;
     admin.ok("put app/hosts [1] --type json").await;
     for (key, text, expected) in [

@@ -4,8 +4,8 @@
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use holdfast_client::{Key, Operation as Step, Secret, Transaction, Value, secret::SecretType};
-use holdfast_formats::key_part;
-use holdfast_model::secret::list;
+use holdfast_formats::{key_part, passwords::is_new_password};
+use holdfast_model::{advice::quoted, secret::list};
 use holdfast_proto::{Backoff, v1};
 use serde_json::{Map, Value as Json};
 
@@ -232,8 +232,9 @@ impl Plan {
                         value.kind()
                     ))
                 };
-                self.steps
-                    .push(Step::put(&key, convert(json, &value).ok_or_else(refused)?));
+                let new = convert(json, &value).ok_or_else(refused)?;
+                check_no_new_password(&key, &value, &new)?;
+                self.steps.push(Step::put(&key, new));
             }
             // The list was read without the record of its secrets, which its program needs.
             (Some(entry), None) if json.is_array() && is_packed_list(call, entry).await? => {
@@ -253,6 +254,19 @@ impl Plan {
         }
         Ok(())
     }
+}
+
+/// A client of Vault expects encryption. The key does not become a secret by itself, because its readers may not reveal.
+fn check_no_new_password(key: &Key, present: &Value, new: &Value) -> Result<(), Failure> {
+    let name = key.to_string();
+    if !is_new_password(&name, Some(present), new) {
+        return Ok(());
+    }
+    Err(Failure::invalid(format!(
+        "{key} is a plain setting with a placeholder, and its new value looks like a secret; nothing was written. Make \
+         it a secret with `kvctl secret put {}`, or store the plaintext with `kvctl put` and --plaintext",
+        quoted(&name)
+    )))
 }
 
 /// `false` for a caller who cannot have read it.

@@ -46,7 +46,11 @@ impl Secret {
 }
 
 /// Reports a stored secret, without its value.
-fn written(session: &Session, key: &Key, written: SecretWritten) -> Result<(), CommandError> {
+pub(crate) fn written(
+    session: &Session,
+    key: &Key,
+    written: SecretWritten,
+) -> Result<(), CommandError> {
     if session.is_json() {
         let fields = json!({ "revision": written.revision.get(), "version": written.version });
         return session.output.json(&join(KeyView::new(key), fields));

@@ -21,7 +21,7 @@ use axum::{
 use futures::FutureExt as _;
 use maud::{Markup, html};
 
-use self::parameters::{detail, edit, history, import, tree};
+use self::parameters::{detail, edit, encrypt, history, import, tree};
 use super::{
     request::{Link, Request},
     state::Console,
@@ -144,6 +144,7 @@ async fn route(console: &Console, method: &str, page: &str, request: &Request) -
         ("POST", "parameters-edit") => edit::reopen(console, request).boxed(),
         ("POST", "parameters-review") => edit::review(console, request).boxed(),
         ("POST", "parameters-save") => edit::save(console, request).boxed(),
+        ("POST", "parameters-encrypt") => encrypt::save(console, request).boxed(),
         ("POST", "parameters-delete") => detail::delete(console, request).boxed(),
         ("POST", "parameters-compare") => return Ok(history::select(request)),
         ("GET", "parameters-compare") => history::compare(console, request).boxed(),
@@ -162,6 +163,9 @@ async fn route(console: &Console, method: &str, page: &str, request: &Request) -
         ("GET", "secrets-new") => return Ok(secrets::write::create(request)),
         ("POST", "secrets-save") => secrets::write::save(console, request).boxed(),
         ("POST", "secrets-reveal") => secrets::reveal(console, request).boxed(),
+        ("POST", "secrets-delete") => secrets::removal::delete(console, request).boxed(),
+        ("GET", "secrets-destroy") => secrets::removal::confirm(console, request).boxed(),
+        ("POST", "secrets-destroy") => secrets::removal::destroy(console, request).boxed(),
         ("GET", "escrow") => escrow::find(console, request).boxed(),
         ("GET", "escrow-key") => escrow::show(console, request).boxed(),
         ("POST", "escrow-reveal") => escrow::reveal(console, request).boxed(),

@@ -6,12 +6,11 @@ use holdfast_client::{
     ConfigSchema, Entry, Key, KeyRange, ProposedChange, ReceiverName, Rollout, Value,
     certificates::CertificateName, limits,
 };
+use holdfast_formats::passwords::looks_secret;
 use holdfast_proto::etcd::mvccpb::KeyValue;
 
 use super::writer::Write;
-use crate::{
-    command::kv::import::undecided::pattern_for, error::CommandError, passwords::looks_secret,
-};
+use crate::{command::kv::import::undecided::pattern_for, error::CommandError};
 
 pub(super) struct Rules {
     /// The beginning of the note of every version that an import from this etcd cluster wrote.

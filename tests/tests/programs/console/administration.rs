@@ -235,6 +235,8 @@ async fn forbidden_actions_are_neither_offered_nor_possible() {
             "Import",
             "Edit",
             "Delete",
+            "Destroy",
+            "Encrypt",
             "Roll back",
             "Reveal",
             "Grant",

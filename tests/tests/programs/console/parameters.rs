@@ -161,6 +161,7 @@ async fn dropped_file_is_imported_as_its_dry_run_has_shown() {
     drop_file(browser, &file);
     browser.expect("#dry-run", "1 to encrypt");
     assert!(!browser.contains("hunter2"));
+    browser.evaluate(r#"document.querySelector('[aria-label="Encrypt shop/db/port"]').click()"#);
     browser.check_layout("import");
     browser.follow("Import");
     browser.expect("[role=status]", "4 keys imported");
@@ -170,6 +171,11 @@ async fn dropped_file_is_imported_as_its_dry_run_has_shown() {
         subject.kvctl("secret get shop/password").await.trim(),
         "hunter2"
     );
+    browser.open("parameters-key?key=shop/db/port");
+    browser.follow("Destroy");
+    browser.check_layout("destroy");
+    browser.follow("Destroy");
+    browser.expect("[role=status]", "was destroyed");
 }
 
 fn drop_file(browser: &Browser, text: &str) {

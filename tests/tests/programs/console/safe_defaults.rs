@@ -42,7 +42,15 @@ impl Forms {
         self.send_to(&format!("parameters-{page}"), content_type, body)
     }
 
-    fn send_to(&self, path: &str, content_type: &str, body: &str) -> String {
+    pub(super) fn get(&self, path: &str) -> String {
+        let address = &self.console.address;
+        let host = format!("Host: {address}");
+        let headers = [&host, &self.cookie].map(String::as_str);
+        let request = format!("GET {}{path}", self.base);
+        http::send(address, &request, &headers, "").unwrap().body
+    }
+
+    pub(super) fn send_to(&self, path: &str, content_type: &str, body: &str) -> String {
         let address = &self.console.address;
         let (host, origin) = (
             format!("Host: {address}"),
@@ -118,7 +126,12 @@ async fn a_new_setting_is_encrypted_typed_or_refused() {
     assert!(forms.is_secret("a/password").await);
     forms.post("save", &form("b/password", "hunter2&store=plaintext"));
     assert_eq!(forms.value("b/password").await, Some("hunter2".into()));
-    let blank = forms.client.put("c/password", "").await.unwrap().revision;
+    let blank = forms
+        .client
+        .put("c/password", "changeme")
+        .await
+        .unwrap()
+        .revision;
     forms.post(
         "save",
         &format!("key=c/password&type=text&revision={blank}&value=hunter2"),

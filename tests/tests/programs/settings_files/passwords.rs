@@ -8,6 +8,14 @@ use super::import;
 
 const FILE: &str = "password: 1.0\nport: 1\nusers:\n- {name: a, password: hunter2}\nurl: postgres://a:hunter2@db\n";
 
+const LESS_OBVIOUS: &str = r#"
+TokenKey: a phrase that nobody guesses
+Jwt: {SecurityKey: the_key_of_this_shop}
+passwords: {app: five words for one login}
+smtp: {password: "${SMTP_PASSWORD:Winter2031!}"}
+blob: https://files.example/a?sv=2024-01-01&sig=Zm9yIHRoaXMgdGVzdCBvbmx5MTIzNA%3D%3D
+"#;
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_script_is_refused_with_both_ways_on() {
     let cluster = Cluster::of(1).await.unwrap();
@@ -45,6 +53,12 @@ async fn a_script_is_refused_with_both_ways_on() {
     assert_eq!(operator.ok("secret get f/password").await.trim(), "1.0");
     operator.run("get f/users").await.fails(1, &["is a secret"]);
     assert!(operator.ok("get f/url").await.contains("hunter2"));
+
+    let refused = import(&cluster, "b.yaml", LESS_OBVIOUS, &[]).await;
+    refused.fails(
+        2,
+        &["f/TokenKey, f/Jwt/SecurityKey, f/passwords/app, f/smtp/password, f/blob."],
+    );
 
     // Only a new password needs a new decision.
     import(&cluster, "a.yaml", FILE, &both[..2]).await.success();

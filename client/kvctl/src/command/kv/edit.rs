@@ -2,18 +2,21 @@
 
 use std::{fs, path::Path, process::Command};
 
-use holdfast_client::{Expected, Key, PutOptions, Value, ValueKind};
+use holdfast_client::{Expected, Key, PutOptions, SecretPutOptions, Value, ValueKind, secret};
+use holdfast_model::advice::quoted;
 use holdfast_os::interactive;
 use serde_json::json;
 
 use super::diff;
 use crate::{
+    command,
     convert::{
         arguments::{ArgExt as _, parse_key},
         value::{self, RawValue},
         view::{KeyView, join},
     },
     error::CommandError,
+    new_password::NewValue,
     schemas::Schemas,
     session::Session,
 };
@@ -83,6 +86,17 @@ impl Edit {
             session.output.info("no changes; nothing was written");
             return Ok(());
         }
+        // The edited file is not kept, because it has the password.
+        if self.new_value(&after).ask(session, &client).await? {
+            let options = SecretPutOptions {
+                expected: Some(Expected::At(found.entry.modified)),
+                lease: found.entry.lease,
+                note: self.note.clone(),
+            };
+            let (secrets, secret) = (client.secrets(), secret::from_value(&after));
+            let written = secrets.put_with(self.key.clone(), secret, options).await?;
+            return command::secret::written(session, &self.key, written);
+        }
         let options = PutOptions {
             expected: Some(Expected::At(found.entry.modified)),
             keep_lease: found.entry.lease.is_some(),
@@ -92,6 +106,15 @@ impl Edit {
         let written = client.put_with(self.key.clone(), after.clone(), options);
         let written = written.await.map_err(|error| keep(error.into()))?;
         self.show(session, before, &after, written.revision.get())
+    }
+
+    fn new_value<'a>(&'a self, value: &'a Value) -> NewValue<'a> {
+        let key = &self.key;
+        let advice = format!(
+            "To encrypt it, use `kvctl secret put {}`. To let all readers see it, use `kvctl put` with --plaintext",
+            quoted(&key.to_string())
+        );
+        NewValue { key, value, advice }
     }
 
     fn show(

@@ -2,17 +2,22 @@
 
 use std::{io::Read as _, path::PathBuf};
 
-use holdfast_client::{Client, Key, PutOptions, Value, ValueKind, WriteError, formats};
+use holdfast_client::{
+    Client, Key, PutOptions, SecretPutOptions, Value, ValueKind, WriteError, formats, secret,
+};
+use holdfast_model::advice::quoted;
 use holdfast_os::guarded_fs;
 use serde_json::json;
 
 use crate::{
+    command,
     convert::{
         arguments::{ArgExt as _, expected, parse_key},
         value::{self, RawValue},
         view::{KeyView, join},
     },
     error::CommandError,
+    new_password::NewValue,
     plain_write::{self, PlainWrite},
     schemas::Schemas,
     session::Session,
@@ -52,6 +57,10 @@ pub(crate) struct Put {
     #[arg(long, optional_text())]
     note: String,
 
+    /// Store the value as plaintext, although it looks like a secret
+    #[arg(long)]
+    plaintext: bool,
+
     /// Replace or override a secret with this plaintext value, which everyone who may read the key can see
     #[arg(long)]
     replace_secret: bool,
@@ -82,6 +91,9 @@ impl Put {
             Some(value) => value,
             None => self.parse_as_existing(raw, &write, &client).await?,
         };
+        if self.encrypts(session, &client, &value).await? {
+            return self.write_secret(session, &client, &value).await;
+        }
         let options = PutOptions {
             expected: self.if_revision.map(expected),
             note: self.note.clone(),
@@ -109,6 +121,41 @@ impl Put {
             ));
         }
         Ok(())
+    }
+
+    async fn encrypts(
+        &self,
+        session: &Session,
+        client: &Client,
+        value: &Value,
+    ) -> Result<bool, CommandError> {
+        if self.plaintext || self.replace_secret {
+            return Ok(false);
+        }
+        let key = &self.key;
+        let advice = format!(
+            "To encrypt it, use `kvctl secret put {}`. To let all readers see it, add --plaintext",
+            quoted(&key.to_string())
+        );
+        NewValue { key, value, advice }.ask(session, client).await
+    }
+
+    async fn write_secret(
+        &self,
+        session: &Session,
+        client: &Client,
+        value: &Value,
+    ) -> Result<(), CommandError> {
+        let options = SecretPutOptions {
+            expected: self.if_revision.map(expected),
+            note: self.note.clone(),
+            ..SecretPutOptions::default()
+        };
+        let (secrets, secret) = (client.secrets(), secret::from_value(value));
+        let written = secrets.put_with(self.key.clone(), secret, options).await;
+        let written = written.map_err(|error| self.failure(error))?;
+        similar_keys::warn(&session.output, client, [&self.key]).await;
+        command::secret::written(session, &self.key, written)
     }
 
     /// Parses the value as the type that the key has, or else the key that it overrides. Typed services reject another one.

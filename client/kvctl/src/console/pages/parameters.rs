@@ -3,6 +3,7 @@
 pub(super) mod detail;
 mod draft;
 pub(super) mod edit;
+pub(super) mod encrypt;
 mod encryption;
 pub(super) mod history;
 pub(super) mod import;

@@ -1,5 +1,7 @@
 //! Names and versions of secrets. The script fetches a value separately, so that no page contains one.
 
+mod overrides;
+pub(super) mod removal;
 pub(super) mod write;
 
 use axum::{body::Bytes, response::IntoResponse as _};
@@ -90,6 +92,12 @@ pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
     // Only a history with values tells secret versions from plain and destroyed ones. The values are not shown.
     let values = rights.may_read;
     let may_reveal = console.may(Capability::Reveal, &key).await?;
+    let may_delete = console.may(Capability::Delete, &key).await?;
+    let deletion = match current.as_ref().filter(|_| may_delete) {
+        Some(entry) => removal::delete_button(console, entry).await,
+        None => html! {},
+    };
+    let overrides = overrides::section(console, &key).await?;
     let options = HistoryOptions {
         limit: PAGE_VERSIONS,
         before: request.revision("before")?,
@@ -121,6 +129,7 @@ pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
                 td { @if values || version.deleted { (tone.badge(shown_kind(version))) } }
                 td { (age(version.entry.at)) }
                 (keys::authorship(&version.entry))
+                td { @if may_delete { (removal::destroy_link(version, values)) } }
             }
         }
     };
@@ -132,6 +141,7 @@ pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
         "When (UTC)",
         "Author",
         "Note",
+        "Action",
     ];
     let empty = if rights.may_list {
         "No versions are kept."
@@ -141,7 +151,7 @@ pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
     let output = Output::collecting();
     remarks::warn_before(&output, &console.client, [&key]).await;
     let content = html! {
-        div.toolbar { (keys::breadcrumbs("secrets", key.as_bytes())) }
+        div.toolbar { (keys::breadcrumbs("secrets", key.as_bytes())) (deletion) }
         @if may_reveal {
             (reveal_form(&Link::key("secrets-reveal", &key), select("Revision", "revision", Some("Current"), &revisions, "")))
         } @else {
@@ -152,6 +162,7 @@ pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
             (warnings(output))
             (write::replacement(&key, current.map_or(0, |entry| entry.modified.get()), way))
         }
+        (overrides)
         h2 { "Versions" }
         (table(&headings, empty, rows))
         p.actions { (keys::older_versions("secrets-key", &history)) }

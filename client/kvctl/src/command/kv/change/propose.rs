@@ -2,7 +2,8 @@
 
 use std::path::PathBuf;
 
-use holdfast_client::{Key, Value, ValueKind, formats::import_prefix};
+use holdfast_client::{Client, Key, Value, ValueKind, formats::import_prefix, secret};
+use holdfast_model::advice::quoted;
 
 use crate::{
     command::kv::{
@@ -17,6 +18,7 @@ use crate::{
         value::{self, RawValue},
     },
     error::CommandError,
+    new_password::NewValue,
     plain_write::PlainWrite,
     schemas,
     session::Session,
@@ -24,6 +26,7 @@ use crate::{
 
 /// Propose a value for a key, or all settings of a file
 #[derive(Debug, clap::Args)]
+#[command(mut_arg("plaintext", with_optional_pattern))]
 pub(crate) struct Propose {
     /// Key to change
     #[arg(value_parser = parse_key, required_unless_present = "file", conflicts_with = "file")]
@@ -94,10 +97,17 @@ impl Propose {
                     }
                     (None, true) => None,
                     (None, false) => {
-                        return Err(CommandError::usage("give the new value, or --delete"));
+                        return Err(CommandError::usage(
+                            "give the new value, or --delete; --plaintext belongs behind the value",
+                        ));
                     }
                 };
-                values.push((key.clone(), value));
+                match value {
+                    Some(value) if self.encrypts(session, &client, key, &value).await? => {
+                        secrets.push((key.clone(), secret::from_value(&value)));
+                    }
+                    value => values.push((key.clone(), value)),
+                }
                 super::folder(key)
             }
             (None, Some(file)) => {
@@ -134,4 +144,28 @@ impl Propose {
             .await?;
         super::proposed(session, &proposed)
     }
+
+    async fn encrypts(
+        &self,
+        session: &Session,
+        client: &Client,
+        key: &Key,
+        value: &Value,
+    ) -> Result<bool, CommandError> {
+        if self.plaintext.covers(key)? {
+            return Ok(false);
+        }
+        let advice = format!(
+            "To encrypt it, use `kvctl secret put {} --propose`. To let all readers see it, add --plaintext",
+            quoted(&key.to_string())
+        );
+        NewValue { key, value, advice }.ask(session, client).await
+    }
+}
+
+/// The empty pattern matches no key of a file.
+fn with_optional_pattern(option: clap::Arg) -> clap::Arg {
+    option.num_args(0..=1).default_missing_value("").help(
+        "Store the value as plaintext, although it looks like a secret. With --file, it takes a pattern, as for `kvctl import`",
+    )
 }

@@ -119,6 +119,11 @@ impl Draft {
         })
     }
 
+    /// Also encrypts a value that does not look like a secret.
+    pub(crate) fn encrypt(&mut self, key: &Key, value: &Value) {
+        self.secrets.insert(key.clone(), value);
+    }
+
     /// `encrypts` gets the position of each offered setting.
     pub(crate) fn decide(
         mut self,

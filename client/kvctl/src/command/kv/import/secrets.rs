@@ -9,9 +9,10 @@ use holdfast_client::{
     formats::{Document, ImportPlan, Parameter, import_prefix, plain_text},
     secret::{self, SecretType},
 };
+use holdfast_formats::passwords::parts;
 use holdfast_model::layer::field_of_null_mark;
 
-use crate::{error::CommandError, output::Output, passwords::parts};
+use crate::{error::CommandError, output::Output};
 
 /// Settings that are stored as secrets.
 #[derive(Clone, Default)]
@@ -105,10 +106,14 @@ impl Secrets {
     /// `prefix` ends with its `/`.
     pub(crate) fn push(&mut self, prefix: &str, parameter: &Parameter) -> Result<(), CommandError> {
         let key = Key::try_from(format!("{prefix}{}", parameter.key));
-        self.keys
-            .push(key.map_err(|error| CommandError::failed(error.to_string()))?);
-        self.values.push(secret_of(&parameter.value));
+        let key = key.map_err(|error| CommandError::failed(error.to_string()))?;
+        self.insert(key, &parameter.value);
         Ok(())
+    }
+
+    pub(super) fn insert(&mut self, key: Key, value: &Value) {
+        self.keys.push(key);
+        self.values.push(secret_of(value));
     }
 
     /// Leaves the secrets as they are for which the file has only a blank, as templates do. Returns the keys that no
@@ -189,7 +194,7 @@ impl Secrets {
 }
 
 /// Empty text, a name without a value and an empty section hide nothing.
-pub(super) fn is_blank(value: &Value) -> bool {
+pub(crate) fn is_blank(value: &Value) -> bool {
     value.size() == 0 || matches!(value, Value::Json(text) if text == "null" || text == "{}")
 }
 

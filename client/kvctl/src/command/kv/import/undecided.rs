@@ -7,10 +7,11 @@ use holdfast_client::{
     Client, Key, ReadError,
     formats::{Document, import_prefix},
 };
+use holdfast_formats::passwords::looks_secret;
 use holdfast_model::advice::quoted;
 
 use super::secrets::{self, Secrets};
-use crate::{error::CommandError, passwords::looks_secret, session::Session};
+use crate::{error::CommandError, session::Session};
 
 /// The option by which an import stores them as they are.
 #[derive(Debug, Default, clap::Args)]
@@ -34,6 +35,12 @@ pub(crate) struct Undecided {
 impl PlaintextArguments {
     pub(crate) fn patterns(&self) -> Result<GlobSet, CommandError> {
         secrets::compile("--plaintext", &self.plaintext)
+    }
+
+    /// For a command with one key, whose option needs no pattern.
+    pub(crate) fn covers(&self, key: &Key) -> Result<bool, CommandError> {
+        let has_no_pattern = self.plaintext.iter().any(String::is_empty);
+        Ok(has_no_pattern || self.patterns()?.is_match(key.to_string()))
     }
 }
 

@@ -3,7 +3,7 @@
 use holdfast_client::{Capability, DeleteOptions, Entry, HistoryOptions, KeyRange};
 use maud::html;
 
-use super::{history, layers};
+use super::{encrypt, history, layers};
 use crate::{
     console::{
         pages::{Outcome, Reply},
@@ -56,6 +56,7 @@ pub(in crate::console::pages) async fn show(console: &Console, request: &Request
                     button.danger { "Delete" }
                 }
             }
+            (encrypt::button(&rights, current.as_ref(), seen_rollout::field(rollout)))
             @if may_edit {
                 a.button.primary href=(Link::key("parameters-edit", &key)) {
                     @if current.is_some() || !rights.may_list { "Edit" } @else { "Create" }

@@ -6,6 +6,7 @@ use axum::http::StatusCode;
 use holdfast_client::{
     Entry, Key, PutOptions, SecretPutOptions, Value, ValueKind, WriteError, secret,
 };
+use holdfast_formats::passwords::{is_placeholder, looks_secret};
 use maud::html;
 
 use super::{draft::Draft, encryption, history};
@@ -24,7 +25,6 @@ use crate::{
     },
     error::CommandError,
     output::Output,
-    passwords::looks_secret,
     plain_write::PlainWrite,
     remarks,
     schemas::{Schemas, warn_about_refused},
@@ -243,11 +243,12 @@ fn take_expected_kind(
     Ok(())
 }
 
-/// If the present value looks like a secret too, someone has already chosen plaintext. A secret would lose its lease.
+/// If the present value is a password too, someone has already chosen plaintext. A secret would lose its lease.
 fn offers_encryption(key: &Key, current: Option<&Entry>, value: &Value) -> bool {
     let is_secret = |value: &Value| looks_secret(&key.to_string(), value);
+    let is_password = |value: &Value| is_secret(value) && !is_placeholder(value);
     let is_decided =
-        |entry: &Entry| entry.lease.is_some() || entry.value.as_ref().is_some_and(is_secret);
+        |entry: &Entry| entry.lease.is_some() || entry.value.as_ref().is_some_and(is_password);
     is_secret(value) && !current.is_some_and(is_decided)
 }
 

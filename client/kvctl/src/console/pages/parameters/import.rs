@@ -3,9 +3,10 @@
 use std::{collections::BTreeSet, path::Path};
 
 use holdfast_client::{
-    Client, KeyRange,
-    formats::{Dialect, FileFormat, import_prefix},
+    Client, KeyRange, Value,
+    formats::{Change, Dialect, FileFormat, import_prefix},
 };
+use holdfast_model::layer::marks_empty;
 use maud::{Markup, html};
 
 use super::encryption;
@@ -13,6 +14,7 @@ use crate::{
     command::kv::import::{
         draft::{Decided, Draft, Options},
         report::ChangeCounts,
+        secrets::is_blank,
         source::{FileArguments, Source},
         undecided::PlaintextArguments,
     },
@@ -87,7 +89,7 @@ pub(in crate::console::pages) async fn dry_run(console: &Console, request: &Requ
         (warnings(output))
         (changes(&import))
         @if import.keys() > 0 {
-            form.stack method="post" action="parameters-import" data-keep {
+            form.stack id=(CONFIRMATION) method="post" action="parameters-import" data-keep {
                 (offers(&draft))
                 input type="hidden" name="plan" value=(console.dry_runs.insert(DryRun { draft, warned: BTreeSet::from_iter(warned) }));
                 div.row {
@@ -101,16 +103,24 @@ pub(in crate::console::pages) async fn dry_run(console: &Console, request: &Requ
 }
 
 pub(in crate::console::pages) async fn apply(console: &Console, request: &Request) -> Outcome {
-    let Some(DryRun { draft, warned }) = console.dry_runs.take(request.required("plan")?) else {
+    let Some(DryRun { mut draft, warned }) = console.dry_runs.take(request.required("plan")?)
+    else {
         return Err(CommandError::failed(
             "this dry run has been used or replaced; nothing was imported, run it again",
         ));
     };
-    let present = warnings_of(&draft.clone().decide(|_| true)?, &console.client).await?;
+    let shown = draft.clone().decide(|_| true)?;
+    let present = warnings_of(&shown, &console.client).await?;
     if let Some(new) = present.iter().find(|warning| !warned.contains(*warning)) {
         return Err(CommandError::failed(format!(
             "nothing was imported, because this is new since the dry run: {new}. Run it again"
         )));
+    }
+    for (number, change) in shown.plan.changes().iter().enumerate() {
+        let is_ticked = !request.bytes(&row_field(number)).is_empty();
+        if let Some(value) = encryptable(change).filter(|_| is_ticked) {
+            draft.encrypt(&change.key, value);
+        }
     }
     let import = draft.decide(|number| encryption::is_chosen(request, &offer_field(number)))?;
     (import.plan)
@@ -146,6 +156,17 @@ fn offers(
 
 fn offer_field(number: usize) -> String {
     format!("store-{number}")
+}
+
+/// `number` is the position of a change in the plan that the dry run has shown.
+fn row_field(number: usize) -> String {
+    format!("encrypt-{number}")
+}
+
+/// The new value of a change, unless it hides nothing.
+fn encryptable(change: &Change) -> Option<&Value> {
+    let value = change.after.as_ref().filter(|value| !is_blank(value));
+    value.filter(|_| !marks_empty(change.key.as_bytes()))
 }
 
 fn read(request: &Request, prefix: &str) -> Result<Source, CommandError> {
@@ -192,12 +213,13 @@ fn changes(
         deleted,
     } = ChangeCounts::of(plan.changes());
     // Deletions and replacements come first, in case the list is cut off.
-    let mut changes: Vec<_> = plan.changes().iter().collect();
-    changes.sort_by_key(|change| (change.after.is_some(), change.before.is_none()));
+    let mut changes: Vec<_> = plan.changes().iter().enumerate().collect();
+    changes.sort_by_key(|(_, change)| (change.after.is_some(), change.before.is_none()));
     let rows = html! {
-        @for change in changes.iter().take(MAX_ROWS) {
+        @for (number, change) in changes.iter().take(MAX_ROWS) {
+            @let name = keys::name(change.key.as_bytes());
             tr {
-                td.wrap { (keys::name(change.key.as_bytes())) }
+                td.wrap { (name) }
                 td {
                     @if change.before.is_none() { (Tone::Good.badge("add")) }
                     @else if change.after.is_none() { (Tone::Bad.badge("delete")) }
@@ -209,10 +231,15 @@ fn changes(
                         @if let Some(value) = value { " " small.faint { (value.kind()) } }
                     }
                 }
+                td {
+                    @if encryptable(change).is_some() {
+                        input type="checkbox" form=(CONFIRMATION) name=(row_field(*number)) aria-label={ "Encrypt " (name) };
+                    }
+                }
             }
         }
         @for key in secrets.iter().take(MAX_ROWS) {
-            tr { td.wrap { (keys::name(key.as_bytes())) } td colspan="3" { (Tone::Neutral.badge("encrypt")) } }
+            tr { td.wrap { (keys::name(key.as_bytes())) } td colspan="4" { (Tone::Neutral.badge("encrypt")) } }
         }
     };
     html! {
@@ -221,9 +248,11 @@ fn changes(
             (secrets.len()) " to encrypt, " (unchanged) " unchanged."
             @if changes.len().max(secrets.len()) > MAX_ROWS { " The first " (MAX_ROWS) " are shown." }
         }
-        (table(&["Key", "Action", "Before", "After"], "The file changes nothing.", rows))
+        (table(&["Key", "Action", "Before", "After", "Encrypt"], "The file changes nothing.", rows))
     }
 }
 
+/// The id of the form that applies a dry run.
+const CONFIRMATION: &str = "confirmation";
 const MAX_ROWS: usize = 500;
 const MAX_EXISTING_KEYS: u64 = 100_000;

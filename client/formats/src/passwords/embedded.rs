@@ -72,8 +72,16 @@ fn has_named_secret(text: &str) -> bool {
         is_assignment
             && !is_url
             && name.len() <= MAX_NAME_BYTES
-            && name::implies_secret(name, Shape::of(value))
+            && (name::implies_secret(name, Shape::of(value)) || is_signature(name, value))
     })
+}
+
+/// Whoever has a signed URL can use it, as with `sig=` of Azure and `X-Amz-Signature=` of S3.
+fn is_signature(name: &str, value: &str) -> bool {
+    let name = name.to_lowercase();
+    let is_named = name == "sig" || name.ends_with("signature");
+    let value = value.split_whitespace().next().unwrap_or_default();
+    is_named && value.len() >= MIN_SIGNATURE_BYTES && Shape::of(value) == Shape::Random
 }
 
 /// `--requirepass PASSWORD`, or `Bearer TOKEN`.
@@ -114,5 +122,7 @@ const TOKEN_STARTS: [&str; 10] = [
 const WEBHOOKS: [&str; 3] = ["hooks.slack.com/", "/api/webhooks/", "webhook.office.com/"];
 /// Longer than the names of users.
 const MIN_TOKEN_BYTES: usize = 24;
+/// Longer than `HMAC-SHA256`.
+const MIN_SIGNATURE_BYTES: usize = 16;
 /// What is longer before a `=` is base64, not a name.
 const MAX_NAME_BYTES: usize = 40;

@@ -33,6 +33,9 @@ pub(super) fn implies_secret(key: &str, shape: Shape) -> bool {
     if words.iter().any(|word| REFERENCES.contains(&word.as_str())) {
         return false;
     }
+    if is_below_passwords(key) && shape != Shape::RandomUrl {
+        return true;
+    }
     words.iter().enumerate().any(|(position, word)| {
         let before = words[..position].last().map_or("", String::as_str);
         let after = words[position + 1..].iter().map(String::as_str);
@@ -44,13 +47,25 @@ pub(super) fn implies_secret(key: &str, shape: Shape) -> bool {
             Some(_) if after.iter().any(|word| is_property(word)) => false,
             Some(noun) if after.is_empty() => noun.is_secret_at_end(word, shape),
             Some(_) if is_folder && SECRET_FOLDERS.contains(&word.as_str()) => {
-                matches!(shape, Shape::Word | Shape::Random)
+                matches!(shape, Shape::Word | Shape::Phrase | Shape::Random)
             }
             Some(Noun::Password) if !is_folder => matches!(shape, Shape::Word | Shape::Random),
             Some(Noun::Password | Noun::Secret) => shape == Shape::Random,
             Some(Noun::Vague | Noun::Webhook) => false,
         }
     })
+}
+
+/// The names in a folder `passwords` tell whose password it is, unless they are settings about passwords.
+fn is_below_passwords(key: &str) -> bool {
+    let mut names = key.rsplit('/');
+    let own = words_of(names.next().unwrap_or_default());
+    let Some(depth) = names.position(|folder| folder.eq_ignore_ascii_case("passwords")) else {
+        return false;
+    };
+    // `passwords/email` is a password, but `passwords/admin/email` is an address.
+    let is_owner = |word: &str| depth == 0 && OWNERS.contains(&word);
+    own.iter().all(|word| !is_property(word) || is_owner(word))
 }
 
 impl Noun {
@@ -92,7 +107,7 @@ fn noun(before: &str, word: &str) -> Option<Noun> {
 fn kind_of_key(kind: &str) -> Option<Noun> {
     if OPEN_KEYS.iter().any(|it| kind.ends_with(it)) {
         None
-    } else if SECRET_KEYS.iter().any(|it| kind.ends_with(it)) {
+    } else if SECRET_KEYS.iter().any(|it| kind.ends_with(it)) || singular(kind).ends_with("token") {
         Some(Noun::Secret)
     } else {
         Some(Noun::Vague)
@@ -155,10 +170,10 @@ const SECRETS: [&str; 8] = [
     "basicauth",
 ];
 const VAGUE: [&str; 5] = ["auth", "authorization", "salt", "pepper", "cred"];
-const SECRET_KEYS: [&str; 20] = [
+const SECRET_KEYS: &[&str] = &[
     "access", "account", "aes", "api", "app", "auth", "cipher", "crypt", "crypto", "cryption",
-    "hmac", "jwt", "licence", "license", "master", "private", "secret", "shared", "sign",
-    "signing",
+    "hmac", "jwt", "licence", "license", "master", "private", "secret", "security", "shared",
+    "sign", "signing",
 ];
 /// Keys that are published, or that name something.
 const OPEN_KEYS: &[&str] = &[
@@ -195,6 +210,23 @@ const OTHER_MEANINGS: [&str; 12] = [
 const REFERENCES: [&str; 2] = ["existing", "ref"];
 /// All texts in these are secrets.
 const SECRET_FOLDERS: [&str; 3] = ["secrets", "passwords", "tokens"];
+/// The [properties](PROPERTIES) that are also things with a password.
+const OWNERS: &[&str] = &[
+    "backend",
+    "cert",
+    "certificate",
+    "chat",
+    "directory",
+    "domain",
+    "email",
+    "encryption",
+    "host",
+    "login",
+    "server",
+    "storage",
+    "store",
+    "user",
+];
 /// They tell which of several secrets it is, or how it is written.
 const QUALIFIERS: &[&str] = &[
     "b",
@@ -266,6 +298,7 @@ const PROPERTIES: &[&str] = &[
     "id",
     "interval",
     "issuer",
+    "iteration",
     "label",
     "length",
     "lifetime",

@@ -1,6 +1,6 @@
-use holdfast_client::Value;
+use holdfast_proto::Value;
 
-use super::looks_secret;
+use super::{is_new_password, looks_secret};
 
 fn is_found(key: &str, text: &str) -> bool {
     looks_secret(key, &Value::from(text))
@@ -29,6 +29,9 @@ fn the_last_noun_decides_in_every_spelling() {
         "signing key",
         "encryption key",
         "basic auth",
+        "token key",
+        "tokens key",
+        "security key",
     ];
     for (owner, noun) in ["db", "smtp"]
         .into_iter()
@@ -45,8 +48,23 @@ fn the_last_noun_decides_in_every_spelling() {
                 "{key}"
             );
             assert!(looks_secret(&key, &Value::Integer(4711)), "{key}");
+            for default in [
+                "${A:a b c}",
+                "${A:-s3}",
+                "${A-s3}",
+                "${a.b:${C:s3}}",
+                "${env:A:-s3}",
+            ] {
+                assert!(is_found(&key, default), "{key} = {default}");
+            }
             for harmless in [
                 "",
+                "${A:}",
+                "${A:${B}}",
+                "${A:?set it first}",
+                "${A:/run/secrets/db}",
+                "${db-password}",
+                "${env:PASSWORD}",
                 "false",
                 "${PASSWORD}",
                 "/run/secrets/db",
@@ -80,6 +98,7 @@ fn names_without_separators_and_folders_count() {
         "db/password/prod",
         "PASSWORD_SHOP",
         "secrets/stripe",
+        "users/me@example.com/password",
     ] {
         assert!(is_found(key, "changeit"), "{key}");
     }
@@ -104,6 +123,61 @@ fn names_without_separators_and_folders_count() {
     ] {
         assert!(!looks_secret(key, &Value::Integer(4096)), "{key}");
     }
+}
+
+#[test]
+fn the_keys_below_passwords_are_passwords() {
+    for key in ["passwords/app", "Passwords/email", "a/passwords/db/shop"] {
+        for text in ["five words for one login", "horse", "471100"] {
+            assert!(is_found(key, text), "{key} = {text}");
+        }
+    }
+    for (key, text) in [
+        ("passwords/algorithm", "argon2id"),
+        ("passwords/iterations", "10000"),
+        ("passwords/admin/email", "me@example.com"),
+        ("passwords/app", "${PASSWORD}"),
+    ] {
+        assert!(!is_found(key, text), "{key}");
+    }
+    assert!(is_found("Tokens/Key", "a phrase that nobody guesses"));
+}
+
+#[test]
+fn a_password_is_new_where_there_was_nothing_or_a_placeholder() {
+    let is_new = |present: Value| is_new_password("db/password", Some(&present), &"s3".into());
+    assert!(is_new_password("db/password", None, &"s3".into()));
+    assert!(!is_new_password("db/host", None, &"s3".into()));
+    let requests = [["change", "me"], ["replace", "me"]];
+    let spelled = requests.iter().flat_map(|words| spellings(words));
+    let others = [
+        "",
+        " ",
+        "changeme",
+        "your_token",
+        "TODO",
+        "xxx",
+        "***",
+        "<password>",
+        "${A}",
+        "a://b:{{c}}@d",
+    ];
+    for text in spelled.chain(others.map(String::from)) {
+        assert!(is_new(text.as_str().into()), "{text}");
+        assert!(is_new(text.clone().into_bytes().into()), "{text} as bytes");
+    }
+    assert!(is_new(Value::Json("null".to_owned())) && is_new(Value::Integer(0)));
+    for chosen in ["hunter2", "yourself", "password1", "/run/secrets/db"] {
+        assert!(!is_new(chosen.into()), "{chosen}");
+    }
+    assert!(!is_new(Value::Sealed(Default::default())));
+    let same = Value::from("changeme");
+    assert!(!is_new_password("db/password", Some(&same), &same));
+    assert!(is_new_password(
+        "db/password",
+        None,
+        &Value::Json(r#""s3""#.to_owned())
+    ));
 }
 
 #[test]
@@ -151,6 +225,11 @@ fn passwords_in_addresses_and_connection_strings_are_recognised() {
         "Authorization: Bearer 9f86d081884c7d659a2f",
         "user: a\npassword: s3\n",
         r#"{"password": "s3"}"#,
+        "https://files.example/a?sv=2024-01-01&sig=Zm9yIGEgdGVzdDEyMzQ%3D",
+        "https://files.example/a?X-Amz-Expires=60&X-Amz-Signature=9f86d081884c7d659a2f",
+        "${SMTP_PASSWORD:Winter2031!}",
+        "${URL:postgres://app:s3@db}",
+        "postgres://app:${A:-s3}@db",
         "AccountName=a;AccountKey=czM=",
         "Bearer eyJhbGciOiJub25lIn0.eyJhIjoxfQ.c2ln",
         "https://hooks.slack.com/services/T1/B2/not0a0real0hook0at0all",
@@ -165,6 +244,8 @@ fn passwords_in_addresses_and_connection_strings_are_recognised() {
         "Server=db;Password=;Persist Security Info=true",
         "AllowPublicKeyRetrieval=true;UseToken=false",
         "Password for the shop",
+        "https://files.example/a?sig=${SIGNATURE}&design=modern2031",
+        "${SMTP_HOST:mail2.example}",
         "password:\nuser: a\n",
         "token: https://login.example/token",
     ] {

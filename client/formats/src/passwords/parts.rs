@@ -1,18 +1,19 @@
 //! The named values inside a list or a document.
 
-use holdfast_client::Value;
+use holdfast_proto::Value;
 use serde_json::Value as Json;
 
 /// A named value inside a list or a document.
-pub(crate) struct Part {
+pub struct Part {
     /// With the positions in lists: `0/password`.
-    pub(crate) path: String,
-    pub(crate) name: String,
+    pub path: String,
+    /// The last part of the path.
+    pub name: String,
     pub(super) value: Json,
 }
 
 /// Everything inside a list or a document. `NAME=value` and `{name: NAME, value: …}` have that name, too.
-pub(crate) fn of(value: &Value) -> Vec<Part> {
+pub fn of(value: &Value) -> Vec<Part> {
     let json = match value {
         Value::List(items) => items.clone().into(),
         Value::Json(text) => serde_json::from_str(text).unwrap_or_default(),
