@@ -1,7 +1,7 @@
 //! What the commands and the console check before they write one value.
 
 use holdfast_client::{Capability, Client, Key, KeyRange, ReadError, Value, ValueKind};
-use holdfast_model::layer::split_name;
+use holdfast_model::layer::{Layer, split_layer};
 
 use crate::error::CommandError;
 
@@ -12,18 +12,20 @@ pub(crate) struct PlainWrite {
 }
 
 impl PlainWrite {
-    /// Fails for a new key with a stray `@`, because every reader of its prefix would then reject all changes.
+    /// Fails for a new name with a stray `@`, because services would ignore what was probably meant as an override.
     pub(crate) async fn check(client: &Client, key: &Key) -> Result<Self, CommandError> {
         let overridden = match overridden_key(key) {
-            Ok(Some(base)) => stored(client, &base).await?.map(|value| (base, value)),
-            Ok(None) => None,
-            Err(_) if stored(client, key).await?.is_some() => None,
-            Err(why) => {
-                return Err(CommandError::usage(format!(
-                    "services would reject all settings beside {key}, so nothing was written: {why}"
-                )));
-            }
+            Some(base) => stored(client, &base).await?.map(|value| (base, value)),
+            None => None,
         };
+        if let Some(why) = misspelling(key)
+            && overridden.is_none()
+            && stored(client, key).await?.is_none()
+        {
+            return Err(CommandError::usage(format!(
+                "{key} would override no setting, so nothing was written: {why}"
+            )));
+        }
         Ok(Self { overridden })
     }
 
@@ -66,13 +68,23 @@ pub(crate) async fn stored(client: &Client, key: &Key) -> Result<Option<Value>, 
     }
 }
 
-/// The key before the `@`, or why no layer follows it.
-fn overridden_key(key: &Key) -> Result<Option<Key>, &'static str> {
+/// The key that this one overrides.
+fn overridden_key(key: &Key) -> Option<Key> {
+    let (base, layer) = split_layer(key.as_str()?);
+    Key::try_from(base).ok().filter(|_| layer != Layer::Cluster)
+}
+
+/// Why a key with an `@` is probably not the override that was meant.
+fn misspelling(key: &Key) -> Option<&'static str> {
     let text = String::from_utf8_lossy(key.as_bytes());
-    let Some((base, _)) = text.split_once('@') else {
-        return Ok(None);
-    };
-    // The folders may be a part of the reader's prefix, where they can be empty, as in `/app/`.
-    split_name(&text[base.rfind('/').map_or(0, |slash| slash + 1)..])?;
-    Ok(Key::try_from(base).ok())
+    match split_layer(&text) {
+        (name, _) if name.contains('@') => {
+            Some("an override ends in @role:NAME or @node:NAME; write %40 for an @ in a name")
+        }
+        (_, Layer::Cluster) => None,
+        (name, _) if name.is_empty() || name.ends_with('/') => {
+            Some("write the name of the setting before the @")
+        }
+        _ => None,
+    }
 }

@@ -4,6 +4,7 @@ use holdfast_client::{
     Client, ConfigSchema, Entry, FieldDescription, Key, KeyRange, Operation, ProposedChange,
     RangeOptions, SchemaChecker, Transaction, Value, ValueKind, limits,
 };
+use holdfast_model::layer::split_layer;
 use serde_json::{Value as Json, json};
 
 use crate::{error::CommandError, output::Output};
@@ -233,5 +234,5 @@ fn prepare(entry: &Entry) -> Option<SchemaChecker> {
 /// The field that a key is under the prefix of a schema, without its role or node.
 fn field<'a>(checker: &SchemaChecker, key: &'a Key) -> Option<&'a str> {
     let name = key.as_str()?.strip_prefix(&checker.schema().prefix)?;
-    name.split('@').next().filter(|field| !field.is_empty())
+    Some(split_layer(name).0).filter(|field| !field.is_empty())
 }

@@ -6,6 +6,7 @@ pub mod local_node;
 pub mod origin;
 mod own_handles;
 pub mod services;
+pub mod spelling;
 
 pub use self::own_handles::OwnHandles;
 pub use crate::{

@@ -83,25 +83,33 @@ impl AsRef<Self> for Selector {
     }
 }
 
-/// Splits the text of a key into field and layer, or returns the reason why it is invalid, and what to write instead.
-pub fn split_name(name: &str) -> Result<(&str, Layer), &'static str> {
-    let (field, layer) = match name.split_once('@') {
-        None => (name, Layer::Cluster),
-        Some((field, whose)) => match whose.split_once(':') {
-            Some(("role", EMPTY_ROLE | IMPORT_ROLE))
-                if let Some(field) = field.strip_suffix(EMPTY_PART) =>
-            {
-                (field, Layer::Role(EMPTY_ROLE.to_owned()))
-            }
-            Some(("role", name)) if is_name(name) => (field, Layer::Role(name.to_owned())),
-            Some(("node", name)) if is_name(name) => (field, Layer::Node(name.to_owned())),
-            _ => {
-                return Err(
-                    "`@` must be followed by `role:NAME` or `node:NAME`; write %40 for a plain @",
-                );
-            }
-        },
+/// Splits the text of a key, or its end, into field and layer. The field is the beginning of the text.
+///
+/// A key belongs to a role or a node only if it ends in `@role:NAME` or `@node:NAME`. Any other `@` is a part of its name.
+pub fn split_layer(name: &str) -> (&str, Layer) {
+    let Some((field, whose)) = name.rsplit_once('@') else {
+        return (name, Layer::Cluster);
     };
+    match whose.split_once(':') {
+        Some(("role", EMPTY_ROLE | IMPORT_ROLE))
+            if let Some(field) = field.strip_suffix(EMPTY_PART) =>
+        {
+            (field, Layer::Role(EMPTY_ROLE.to_owned()))
+        }
+        Some(("role", role)) if is_name(role) => (field, Layer::Role(role.to_owned())),
+        Some(("node", node)) if is_name(node) => (field, Layer::Node(node.to_owned())),
+        _ => (name, Layer::Cluster),
+    }
+}
+
+/// Whether a key belongs to a role or a node. Staged values and markers also do.
+pub fn has_layer(name: &str) -> bool {
+    split_layer(name).1 != Layer::Cluster
+}
+
+/// Like [`split_layer`], or returns the reason why the field is invalid, and what to write instead.
+pub fn split_name(name: &str) -> Result<(&str, Layer), &'static str> {
+    let (field, layer) = split_layer(name);
     if field.split('/').any(str::is_empty) {
         Err("a part of its name is empty; remove the / at its end, or the doubled one")
     } else {

@@ -34,7 +34,7 @@ async fn an_odd_key_holds_back_only_the_file_that_would_contain_it() {
     };
     until("the set", || greeting("one")).await;
 
-    let key = "app/users/me@example.com";
+    let key = "app/users//me";
     put(&client, &[(key, "x")]).await;
     put(&client, &[("app/greeting", "two")]).await;
     until("the other file", || greeting("two")).await;
@@ -46,10 +46,10 @@ async fn an_odd_key_holds_back_only_the_file_that_would_contain_it() {
         .arg(agent.config());
     run(&mut check)
         .await
-        .fails(1, &["all.env", key, "write %40"]);
+        .fails(1, &["all.env", key, "is empty"]);
     let fleet = || async {
         let fleet = kvctl(&context, &["fleet"]).await.success();
-        (fleet.contains(key) && fleet.contains("%40")).then_some(())
+        (fleet.contains(key) && fleet.contains("is empty")).then_some(())
     };
     holdfast_tests::harness::wait::until("the report", TIMEOUT, fleet)
         .await

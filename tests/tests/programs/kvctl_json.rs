@@ -376,10 +376,10 @@ async fn layers_are_explained_as_documented() {
     assert!(
         table
             .stderr
-            .contains("billing/timeout@web is not a valid override"),
+            .contains("billing/timeout@web is no override of billing/timeout"),
         "{table:?}"
     );
-    kvctl(&context, &["explain", "billing/timeout@web"])
+    kvctl(&context, &["explain", "billing/timeout@role:web"])
         .await
         .fails(2, &["omit the part after"]);
 }

@@ -69,5 +69,8 @@ async fn a_stray_at_sign_and_a_plain_override_of_a_secret_are_refused() {
     operator.ok("put app/pin@node:b 1 --replace-secret").await;
     client.put("app/pin@node:c", "1").await.unwrap_err();
     client.put("users/me@example.com", "a").await.unwrap();
-    operator.ok("put users/me@example.com b").await;
+    let written = operator.run("put users/me@example.com b").await;
+    assert!(!written.stderr.contains("warning"), "{written:?}");
+    written.success();
+    operator.ok("put users/me@example.com@node:b c").await;
 }

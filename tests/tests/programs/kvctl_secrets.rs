@@ -90,7 +90,10 @@ async fn secrets_are_written_revealed_listed_and_destroyed() {
     let shares = init_recovery(&cluster).await;
     verify_recovery(&cluster, &shares[..2]).await;
 
-    for (key, why) in [("s/a@web3", "would reject"), ("s/", "is a folder")] {
+    for (key, why) in [
+        ("s/a@web3", "would override no setting"),
+        ("s/", "is a folder"),
+    ] {
         let put = ["secret", "put", key, "-"];
         kvctl_with_input(&context, &put, b"first")
             .await

@@ -33,4 +33,5 @@ mod sealed_format;
 mod secret_ends;
 mod settings_files;
 mod start;
+mod stray_at_signs;
 mod tokens;

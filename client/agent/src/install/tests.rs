@@ -309,7 +309,7 @@ fn a_key_without_a_form_in_one_file_holds_back_only_that_file() {
     let (_folder, root) = folder();
     let set = settings(&root.join("set"), "");
     let site = |site: &str| values("web/", &[("web/site", Value::Text(site.to_owned()))]);
-    let invalid = |text| Arc::new(with_invalid(site(text), "web/users/me@example.com"));
+    let invalid = |text| Arc::new(with_invalid(site(text), "web/users//me"));
     let contents = |built: &DesiredSet| -> Vec<String> {
         let files = built.files.iter();
         files
@@ -324,7 +324,7 @@ fn a_key_without_a_form_in_one_file_holds_back_only_that_file() {
     assert_eq!(contents(&built), ["two", "{\n  \"site\": \"one\"\n}\n"]);
     assert_eq!(
         built.held_back,
-        ["conf.d/all.json: web/users/me@example.com: write %40"]
+        ["conf.d/all.json: web/users//me: a part of its name is empty"]
     );
 
     fs::remove_file(root.join("set/current/conf.d/all.json")).unwrap();

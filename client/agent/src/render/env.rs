@@ -7,6 +7,7 @@ use std::{collections::BTreeMap, io::Write as _};
 
 use holdfast_client::{
     formats::{self, EnvDialect},
+    internal::spelling,
     secret::SecretType,
 };
 use zeroize::Zeroizing;
@@ -111,7 +112,7 @@ fn add_aliases(variables: &mut Vec<Variable>, taken: &BTreeMap<String, String>) 
 }
 
 fn name_of(key: &str, spelling: Names) -> String {
-    let parts = formats::names(key).unwrap_or_else(|_| vec![key.to_owned()]);
+    let parts = formats::names(&spelling::encoded(key)).unwrap_or_else(|_| vec![key.to_owned()]);
     let is_allowed = |character: char| {
         character.is_ascii_alphanumeric()
             || (spelling != Names::Replaced && "-.".contains(character))

@@ -3,7 +3,7 @@
 use holdfast_client::{
     Value,
     formats::{self, FileWarning, SettingsFile, WarningReason},
-    internal::origin,
+    internal::{origin, spelling},
 };
 use zeroize::Zeroizing;
 
@@ -44,11 +44,19 @@ pub(super) fn write<'a>(
                 }
             }
         };
-        entries.0.push((name, value));
+        entries
+            .0
+            .push((spelling::encoded(&name).into_owned(), value));
     }
+    entries.sort_and_check(prefix)?;
     let mut file = SettingsFile::new(format);
     file.plain = true;
-    file.nulls = reader.values.nulls_under(prefix);
+    let nulls = reader.values.nulls_under(prefix);
+    file.nulls = Vec::from_iter(
+        nulls
+            .iter()
+            .map(|name| spelling::encoded(name).into_owned()),
+    );
     file.dialect = settings.dialect();
     file.path.clone_from(&settings.path);
     file.prefix = prefix.to_owned();
@@ -100,6 +108,20 @@ fn typed(text: &str) -> Option<Value> {
 
 /// Wiped when dropped.
 struct Entries(Vec<(String, Value)>);
+
+impl Entries {
+    /// Fails if two keys spell one name.
+    fn sort_and_check(&mut self, prefix: &str) -> Result<(), RenderError> {
+        self.0.sort_by(|(one, _), (other, _)| one.cmp(other));
+        match self.0.windows(2).find(|two| two[0].0 == two[1].0) {
+            Some(two) => Err(RenderError::Unrepresentable {
+                key: format!("{prefix}{}", two[0].0),
+                why: "another key has the same name with a plain @; delete one of them".to_owned(),
+            }),
+            None => Ok(()),
+        }
+    }
+}
 
 impl Drop for Entries {
     fn drop(&mut self) {

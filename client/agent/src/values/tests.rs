@@ -32,7 +32,7 @@ pub(crate) fn values(prefix: &str, given: &[(&str, Value)]) -> Values {
 pub(crate) fn with_invalid(mut values: Values, key: &str) -> Values {
     values.invalid.push(InvalidKey {
         key: key.try_into().unwrap(),
-        why: "write %40",
+        why: "a part of its name is empty",
     });
     values
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use holdfast_client::{Key, KeyRange};
-use holdfast_model::{layer::split_name, record::Record, transit};
+use holdfast_model::{record::Record, transit};
 use holdfast_proto::v1;
 use http::StatusCode;
 use serde_json::{Map, Value as Json, json};
@@ -48,13 +48,11 @@ pub(super) async fn route(
         return Err(Failure::unsupported());
     }
     let prefix = format!("{root}{}", holdfast_client::formats::import_prefix(path));
-    let is_name = !path.is_empty()
-        && !path.contains('@')
-        && split_name(path).is_ok()
-        && Key::try_from(prefix.as_str()).is_ok();
+    let is_name =
+        !path.is_empty() && !path.contains("//") && Key::try_from(prefix.as_str()).is_ok();
     if !is_name && (operation != Operation::List || !path.is_empty()) {
         return Err(Failure::invalid(
-            "the path is empty or too long, or has an @ or an empty part",
+            "the path is empty or too long, or has an empty part",
         ));
     }
     let range = KeyRange::prefix(&prefix);

@@ -95,8 +95,8 @@ use crate::{
 /// [`ConfigBuilder::override_file`].
 ///
 /// The key `billing/database/host` is the field `database.host`. Roles and nodes override it with
-/// `billing/database/host@role:web` or `…@node:db7`; nodes have priority. `@` is reserved for this
-/// purpose. Values in the store have types; fields for numbers and flags also accept text and bytes
+/// `billing/database/host@role:web` or `…@node:db7`; nodes have priority. Any other `@` is a
+/// part of a name. Values in the store have types; fields for numbers and flags also accept text and bytes
 /// that parse as such, and fields for text accept integers and flags. Secrets can only be read into fields
 /// of type [`Secret`](crate::Secret). A secret that the type ignores does not reject a configuration.
 ///

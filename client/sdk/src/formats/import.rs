@@ -9,6 +9,7 @@ use crate::{
     formats::{
         Current, Document, ImportPlan, PlanError, batch::Batch, import_prefix, plan::Comparison,
     },
+    internal::spelling,
 };
 
 /// The result of an import.
@@ -73,9 +74,10 @@ pub async fn plan(
 pub async fn compare(
     client: &Client,
     prefix: &str,
-    document: Document,
+    mut document: Document,
     deletes_rest: bool,
 ) -> Result<ImportPlan, ImportError> {
+    spelling::adopt(client, prefix, &mut document).await?;
     let mut comparison = Comparison::new(document, prefix, deletes_rest)?;
     let range = KeyRange::prefix(import_prefix(prefix));
     let mut pages = client.pages(range, RangeOptions::default());

@@ -10,7 +10,8 @@
 //! **Names.** Each name in the file becomes one part of the key; parts are joined by `/`. Special
 //! characters are percent-encoded: `/`, `@`, `%` and control characters as `%2F`, `%40`, `%25`,
 //! `%0A`; an empty name is a single `%`. Keys that cannot result from this encoding (`a//b`,
-//! `a@node`) are rejected by [`write()`].
+//! `a@node`) are rejected by [`write()`]. If a cluster has a name with a plain `@`, [`plan`] keeps that
+//! spelling.
 //!
 //! **Types** by format:
 //!
@@ -59,12 +60,14 @@ pub use holdfast_formats::{
 pub use import::{ImportError, Imported, compare, plan};
 pub use plan::{Change, Current, ImportPlan, Overlap, import_prefix};
 
+use crate::internal::spelling::encoded;
+
 /// Explains why files and a [`Config`](crate::Config) cannot contain a key, and what to write
 /// instead. Returns `None` if they can contain it.
 pub fn key_problem(key: &str) -> Option<&'static str> {
     match holdfast_model::layer::split_name(key) {
         Err(why) => Some(why),
-        Ok((field, _)) => names(field).is_err().then_some(
+        Ok((field, _)) => names(&encoded(field)).is_err().then_some(
             "a % needs two hex digits of a special character behind it; write %25 for a plain %",
         ),
     }

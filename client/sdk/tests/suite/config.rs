@@ -385,11 +385,7 @@ async fn layers_override_each_other_and_explain_names_the_one_in_use() {
 
     let odd = put(&client, "billing/timeout@web", Value::Integer(7)).await;
     assert!(config.wait_for(odd, TIMEOUT).await);
-    let error = config.status().rejected.unwrap().error.to_string();
-    assert!(
-        error.contains("billing/timeout@web") && error.contains("role:NAME"),
-        "{error}"
-    );
+    assert_eq!((config.status().rejected, config.load().timeout), (None, 1));
     delete(&cluster, "billing/timeout@web");
     let clash = put(&client, "billing/timeout/seconds", Value::Integer(7)).await;
     assert!(config.wait_for(clash, TIMEOUT).await);

@@ -120,7 +120,7 @@ fn only_a_secret_that_a_field_reads_must_be_revealed() {
     assert!(matches!(error, ConfigError::Secret { .. }), "{error}");
 
     store.put_secret("a/password/old", "below another secret");
-    store.put_secret("a/ops@example.com", "no valid name");
+    store.put_secret("a/ops//mail", "no valid name");
     store.config::<User>("a/").open_blocking().unwrap();
 }
 

@@ -3,7 +3,10 @@
 use holdfast_proto::{Key, limits};
 
 use super::{INSTANCES_FIELD, Rollout, RolloutState, record_key};
-use crate::record::{Violation, require};
+use crate::{
+    layer::has_layer,
+    record::{Violation, require},
+};
 
 /// A legal change of a rollout's record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,7 +49,7 @@ impl Rollout {
         for (key, staged) in self.keys.keys().zip(self.staged_keys()) {
             let field = key.strip_prefix(&self.prefix).unwrap_or_default();
             require(
-                !field.is_empty() && !field.contains('@') && field != INSTANCES_FIELD,
+                !field.is_empty() && !has_layer(field) && field != INSTANCES_FIELD,
                 || format!("{key} is not the key of a field under {}", self.prefix),
             )?;
             Key::new(staged)?;
@@ -121,6 +124,7 @@ mod tests {
     #[test]
     fn a_rollout_stays_within_the_prefix_of_its_key() {
         rollout(json!({})).unwrap();
+        rollout(json!({ "keys": { "shop/me@example.com": 0 } })).unwrap();
         for wrong in [
             json!({ "prefix": "bank/", "keys": { "bank/a": 0 } }),
             json!({ "prefix": "" }),

@@ -98,10 +98,12 @@ fn secrets_are_not_checked_and_what_no_configuration_can_contain_is_a_problem() 
     let clash = [port.clone(), ("p/port/x", Value::Integer(1))];
     let problems = check(&checker, &Selector::default(), &clash);
     assert!(problems[0].contains("no key below port"), "{problems:?}");
-    let odd = [port, ("p/me@example.com", Value::Integer(1))];
+    let misspelt = [port.clone(), ("p/port@web1", Value::from("no number"))];
+    assert_eq!(check(&checker, &Selector::default(), &misspelt), [""; 0]);
+    let odd = [port, ("p/a//b", Value::Integer(1))];
     let problems = check(&checker, &Selector::default(), &odd);
     assert!(
-        problems[0].starts_with("me@example.com: expected another key"),
+        problems[0].starts_with("a//b: expected another key"),
         "{problems:?}"
     );
 }

@@ -145,7 +145,7 @@ async fn a_form_repairs_keys_that_were_rejected() {
         ("directories/new/password", "hunter2"),
         ("minutes", "soon"),
         ("motto", "hi"),
-        ("motto@web", "an invalid name"),
+        ("motto//web", "an invalid name"),
     ]);
     let shown = config.form().await.unwrap().settings;
     assert!(!shown.to_string().contains("hunter2"), "{shown}");
@@ -159,7 +159,7 @@ async fn a_form_repairs_keys_that_were_rejected() {
         it["minutes"] = json!(7);
         it["directories"]["new"]["url"] = json!("ldap://new");
         remove(it, "directories/corp");
-        remove(it, "motto@web");
+        remove(it, "motto//web");
     });
     repaired.await.unwrap();
     assert_eq!(config.status().rejected, None);

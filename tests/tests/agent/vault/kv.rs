@@ -394,3 +394,22 @@ async fn the_version_before_a_put_of_other_fields_stays_listed() {
         .await;
     assert_eq!(about["oldest_version"], good["version"]);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stray_at_sign_is_a_part_of_a_path_or_of_a_field() {
+    let (cluster, _) = prepared(1).await;
+    let (client, path) = (cluster.client().await.unwrap(), "billing/me@example.com");
+    for (name, value) in [("host@n1", "a"), ("host@n1@node:n2", "b"), ("host", "c")] {
+        client.put(format!("{path}/{name}"), value).await.unwrap();
+    }
+    let served = Served::on(&cluster, "n1").await;
+    let caller = served.caller("billing");
+    assert_eq!(
+        caller.fields(path).await,
+        json!({ "host": "c", "host@n1": "a" })
+    );
+    let patch = json!({ "data": { "host@n1": "d" } });
+    caller.ok(&format!("PATCH secret/data/{path}"), patch).await;
+    let stored = client.get(format!("{path}/host@n1")).await.unwrap();
+    assert_eq!(stored.unwrap().entry.value, Some("d".into()));
+}

@@ -7,17 +7,20 @@ use serde_json::Value as Json;
 use super::{Console, evidence::rollout, http};
 
 /// A console that someone has signed in to, without a browser.
-pub(super) struct Forms {
+pub(crate) struct Forms {
     console: Console,
     cookie: String,
     base: String,
-    pub(super) client: Client,
-    pub(super) cluster: Cluster,
+    pub(crate) client: Client,
+    pub(crate) cluster: Cluster,
 }
 
 impl Forms {
     pub(super) async fn start() -> Self {
-        let cluster = Cluster::of(1).await.unwrap();
+        Self::on(Cluster::of(1).await.unwrap()).await
+    }
+
+    pub(crate) async fn on(cluster: Cluster) -> Self {
         let shares = cluster.folder().join("shares");
         recovery::set_up(&cluster.context_file(), &shares)
             .await
@@ -50,7 +53,7 @@ impl Forms {
         http::send(address, &request, &headers, "").unwrap().body
     }
 
-    pub(super) fn send_to(&self, path: &str, content_type: &str, body: &str) -> String {
+    pub(crate) fn send_to(&self, path: &str, content_type: &str, body: &str) -> String {
         let address = &self.console.address;
         let (host, origin) = (
             format!("Host: {address}"),
@@ -139,7 +142,7 @@ async fn a_new_setting_is_encrypted_typed_or_refused() {
     assert!(forms.is_secret("c/password").await);
 
     for (key, why) in [
-        ("a/port@web3", "would reject"),
+        ("a/port@web3", "would override no setting"),
         ("a/password@node:n1", "is a secret"),
     ] {
         for page in ["review", "save"] {

@@ -134,8 +134,9 @@ impl Explain {
         }
         for key in &layers.odd {
             output.warn(format_args!(
-                "{key} is not a valid override and keeps services with this prefix from applying changes: \
-                 the part after `@` must be role:NAME or node:NAME; delete the key"
+                "{key} is no override of {}, so services take it for another setting; an override ends in \
+                 @role:NAME or @node:NAME",
+                self.key
             ));
         }
         for instance in overridden {

@@ -5,9 +5,10 @@ use std::{collections::BTreeMap, path::PathBuf};
 use holdfast_client::{
     Client, Entry, KeyRange, RangeOptions, Revision, Value,
     formats::{Dialect, FileFormat, Format, SettingsFile, import_prefix},
+    internal::spelling,
 };
 use holdfast_model::layer::{
-    Layer, Selector, describes_import, drop_outdated_marks, marks_null, split_name,
+    Layer, Selector, describes_import, drop_outdated_marks, marks_null, split_layer,
 };
 use holdfast_os::guarded_fs;
 
@@ -249,24 +250,26 @@ impl Fields {
             )));
         };
         let name = key.trim_prefix(prefix);
-        // The writer says what is wrong with a name.
-        let (field, layer) = split_name(name).unwrap_or((name, Layer::Cluster));
+        let (stored, layer) = split_layer(name);
+        let field = spelling::encoded(stored);
         let rank = selector.rank(&layer, false);
         if rank.is_some() && entry.lease.is_some() && !is_secret {
             self.leased.push(name.to_owned());
         }
         let value = (!marks_null(key.as_bytes())).then_some(value);
+        let other_rank = self.values.get(&*field).map(|other| other.rank);
         match rank {
             None if describes_import(key.as_bytes()) => {}
             None => self.other_overrides.push(name.to_owned()),
-            Some(rank)
-                if self
-                    .values
-                    .get(field)
-                    .is_some_and(|other| other.rank >= rank) => {}
+            Some(_) if rank == other_rank && field != stored => {
+                return Err(CommandError::failed(format!(
+                    "{key} and {prefix}{field} are two spellings of one name; nothing was exported, delete one of them"
+                )));
+            }
+            Some(_) if rank <= other_rank => {}
             Some(rank) => drop(
                 self.values
-                    .insert(field.to_owned(), Field { rank, layer, value }),
+                    .insert(field.into_owned(), Field { rank, layer, value }),
             ),
         }
         Ok(())

@@ -1,6 +1,6 @@
 //! The layers of a configuration key, and the one that applies at a place.
 
-use holdfast_model::{rollout, setting::Setting};
+use holdfast_model::{layer::has_layer, rollout, setting::Setting};
 use holdfast_proto::{Key, KeyRange, Revision};
 
 use super::layers::{Place, split};
@@ -11,7 +11,7 @@ use crate::{Client, Entry, Layer, RangeOptions, ReadError, ReadOptions};
 pub struct ConfigLayers {
     /// The entries of the key in all layers, in increasing priority. They include those for other roles and nodes.
     pub entries: Vec<LayerEntry>,
-    /// Invalid keys, which would make the whole configuration fail.
+    /// The keys that begin like its overrides but are none, such as `billing/timeout@web1`. Services take them for other settings.
     pub odd: Vec<Key>,
     /// The revision of the entries.
     pub revision: u64,
@@ -32,11 +32,11 @@ pub struct LayerEntry {
 
 impl Client {
     /// Returns the layers of a configuration key such as `billing/timeout`, and the one that
-    /// applies at a place. Pass the cluster-wide key, without `@`.
+    /// applies at a place. Pass the cluster-wide key, and not an override.
     ///
     /// # Errors
     ///
-    /// * [`ReadError::Invalid`] if the key contains `@` or is not UTF-8.
+    /// * [`ReadError::Invalid`] if the key is an override or is not UTF-8.
     /// * [`ReadError::Denied`] if the client may not read the key and its overrides.
     /// * [`ReadError::Unreachable`] if no server responds in time, and [`ReadError::Unauthorized`]
     ///   if authentication fails.
@@ -55,11 +55,11 @@ impl Client {
     /// # Ok(()) }
     /// ```
     pub async fn config_layers(&self, key: &Key, place: &Place) -> Result<ConfigLayers, ReadError> {
-        let text = key.as_str().filter(|text| !text.contains('@'));
+        let text = key.as_str().filter(|text| !has_layer(text));
         let Some(text) = text else {
             return Err(ReadError::Invalid {
                 message: format!(
-                    "{key} is not a cluster-wide configuration key; omit the part after `@`"
+                    "{key} is not a cluster-wide configuration key; omit the part after the last `@`"
                 ),
             });
         };
@@ -79,7 +79,7 @@ impl Client {
             _ => false,
         };
         let all = own.map(|own| own.entry).into_iter().chain(page.entries);
-        let mut layers = layers(all, place, is_canary, page.revision);
+        let mut layers = layers(text, all, place, is_canary, page.revision);
         if let Some(used) = layers.entries.iter_mut().find(|entry| entry.counts) {
             let mut related = self.related_entries(text, page.revision).await?;
             related.push(used.entry.clone());
@@ -121,6 +121,7 @@ fn is_in_effect(key: &str, entries: &[Entry], place: &Place, is_canary: bool) ->
 }
 
 fn layers(
+    key: &str,
     all: impl Iterator<Item = Entry>,
     place: &Place,
     is_canary: bool,
@@ -128,8 +129,8 @@ fn layers(
 ) -> ConfigLayers {
     let (mut entries, mut odd) = (Vec::new(), Vec::new());
     for entry in all {
-        match split("", &entry).map(|(_, layer)| layer) {
-            Ok(layer) => {
+        match split("", &entry) {
+            Ok((field, layer)) if field == key => {
                 let rank = place.selector.rank(&layer, is_canary);
                 let entry = LayerEntry {
                     applies: rank.is_some(),
@@ -139,7 +140,7 @@ fn layers(
                 };
                 entries.push((rank, entry));
             }
-            Err(_) => odd.push(entry.key),
+            _ => odd.push(entry.key),
         }
     }
     // Layers of other places first, then in increasing priority.
@@ -187,7 +188,7 @@ mod tests {
             (Place::default().node("n2"), "p/a", 1),
         ];
         for (place, counts, applying) in cases {
-            let found = layers(keys.iter().map(|key| entry(key)), &place, false, 1);
+            let found = layers("p/a", keys.iter().map(|key| entry(key)), &place, false, 1);
             let counting = found.entries.iter().filter(|entry| entry.counts);
             let counting: Vec<_> = counting.map(|entry| entry.entry.key.to_string()).collect();
             assert_eq!(counting, [counts], "{place:?}");
@@ -196,6 +197,7 @@ mod tests {
             assert_eq!(found.odd.len(), 1);
         }
         let elsewhere = layers(
+            "p/a",
             std::iter::once(entry("p/a@node:n1")),
             &Place::default(),
             false,

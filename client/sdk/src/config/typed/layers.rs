@@ -267,19 +267,8 @@ mod tests {
     }
 
     #[test]
-    fn invalid_suffixes_and_empty_parts_are_rejected() {
-        for key in [
-            "p/a@web",
-            "p/a@role:",
-            "p/a@role:a@node:b",
-            "p/a@group:x",
-            "p/a@role:x/b",
-            "p/a@",
-            "p/@role:x",
-            "p//a",
-            "p/a/",
-            "p/",
-        ] {
+    fn empty_parts_are_rejected() {
+        for key in ["p/@role:x", "p//a", "p/a/", "p/"] {
             let refused = place(&[], None).choose("p/", &view(&[key]));
             assert!(
                 matches!(refused.err(), Some(ConfigError::Key { key: named, .. }) if named.to_string() == key),

@@ -1,6 +1,6 @@
 //! Lists with secrets. Each is [one secret](holdfast_model::secret::list), which the reader replaces with its items.
 //!
-//! A recorded part becomes a secret of its own, named `FIELD@POINTER`. So only a [`Secret`] field gets it.
+//! A recorded part becomes a secret of its own, named `FIELD/POINTER`. So only a [`Secret`] field gets it.
 
 use std::collections::BTreeMap;
 
@@ -65,7 +65,7 @@ fn mark_parts(node: &mut Node, at: &str, names: &BTreeMap<&str, String>) {
     }
 }
 
-/// No field has such a name, because `@` begins the layer of a key.
+/// No field has such a name, because a pointer begins with `/`, and no part of a field is empty.
 fn part_name(field: &str, pointer: &str) -> String {
-    format!("{field}@{pointer}")
+    format!("{field}/{pointer}")
 }

@@ -9,7 +9,7 @@ use std::{
 };
 
 use holdfast_model::{
-    layer::{marks_empty, split_setting},
+    layer::{marks_empty, split_layer, split_setting},
     secret::list,
     setting::{Clash, Origin, Variable},
 };
@@ -136,8 +136,8 @@ impl<T: DeserializeOwned> ConfigLoader<T> {
 
     /// Whether a key may only begin like the prefix, as `shopping/port` does with `shop`, and is no field of the type.
     pub(super) fn is_neighbour(&self, key: &Key) -> bool {
-        let name = name_of(key, &self.prefix);
-        let top = name.split(['/', '@']).next().unwrap_or_default();
+        let (field, _) = split_layer(name_of(key, &self.prefix));
+        let top = field.split('/').next().unwrap_or_default();
         self.prefix.ends_with(char::is_alphanumeric) && unused::is_ignored::<T>(top)
     }
 
@@ -216,8 +216,7 @@ impl<T: DeserializeOwned> ConfigLoader<T> {
         overlay: Option<&Json>,
     ) -> (BTreeMap<String, Chosen>, Vec<InvalidKey>) {
         let counts = |entry: &Arc<Entry>| {
-            let name = name_of(&entry.key, &self.prefix);
-            let field = name.split_once('@').map_or(name, |(field, _)| field);
+            let (field, _) = split_layer(name_of(&entry.key, &self.prefix));
             !entry.is_secret() || !unused::is_ignored::<T>(field)
         };
         let (mut chosen, mut invalid) = place.choose_with_nulls(&self.prefix, view);

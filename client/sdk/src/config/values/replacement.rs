@@ -1,14 +1,20 @@
 //! The transaction that turns the keys below a prefix into those of a caller's structure.
 
-use std::collections::BTreeMap;
+use std::{borrow::Cow, collections::BTreeMap};
 
-use holdfast_model::{layer::marks_empty, secret::list};
+use holdfast_model::{
+    layer::{has_layer, marks_empty},
+    secret::list,
+};
 
 use super::{
     fields::{FieldValue, Fields},
     leaf_value, no_new_keys,
 };
-use crate::{Condition, Entry, Key, Operation, Page, Transaction};
+use crate::{
+    Condition, Entry, Key, Operation, Page, Transaction,
+    internal::spelling::{Spellings, encoded},
+};
 
 pub(super) fn replacement(
     prefix: &str,
@@ -16,7 +22,15 @@ pub(super) fn replacement(
     fields: &Fields,
 ) -> Result<Transaction, String> {
     let mut transaction = Transaction::new().when(no_new_keys(prefix, existing.revision));
-    let mut new = BTreeMap::from_iter(&fields.values);
+    let spellings = Spellings::of(prefix, existing.entries.iter().map(|entry| &entry.key));
+    let mut new = BTreeMap::new();
+    for (key, value) in &fields.values {
+        let key = format!("{prefix}{}", spellings.stored(&name_of(key, prefix)));
+        new.insert(
+            Key::try_from(key).map_err(|error| error.to_string())?,
+            value,
+        );
+    }
     for entry in &existing.entries {
         let value = new.remove(&entry.key);
         if entry.lease.is_some() {
@@ -35,7 +49,7 @@ pub(super) fn replacement(
         }
     }
     for (key, value) in new {
-        transaction = transaction.then(put(key, value, false));
+        transaction = transaction.then(put(&key, value, false));
     }
     Ok(transaction)
 }
@@ -54,15 +68,15 @@ fn put(key: &Key, value: &FieldValue, is_secret: bool) -> Operation {
 /// Whether a key that gets no value must be deleted.
 fn is_outdated(prefix: &str, entry: &Entry, fields: &Fields) -> Result<bool, String> {
     let key = &entry.key;
-    let name = String::from_utf8_lossy(&key.as_bytes()[prefix.len()..]);
-    let is_override = name.contains('@') && !marks_empty(name.as_bytes());
+    let name = name_of(key, prefix);
+    let is_override = has_layer(&name) && !marks_empty(name.as_bytes());
     let is_own = fields.owns(&name);
     if is_override || (fields.is_structure() && !is_own) {
         return Ok(false);
     }
     if entry.is_secret() && !fields.has_removed(&name) {
         // No service could read a value beside a key below it.
-        return match fields.value_above(&format!("{prefix}{name}")) {
+        return match fields.value_above(&format!("{prefix}{}", encoded(&name))) {
             Some(above) => Err(format!(
                 "{above} would have a value, but {key} is below it; delete that key first"
             )),
@@ -75,4 +89,8 @@ fn is_outdated(prefix: &str, entry: &Entry, fields: &Fields) -> Result<bool, Str
         ));
     }
     Ok(true)
+}
+
+fn name_of<'a>(key: &'a Key, prefix: &str) -> Cow<'a, str> {
+    String::from_utf8_lossy(&key.as_bytes()[prefix.len()..])
 }

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_formats::{is_empty_table, is_same_value};
 use holdfast_model::layer::{
-    Layer, describes_import, field_of_null_mark, marks_empty, marks_null, null_mark, split_name,
+    Layer, describes_import, field_of_null_mark, has_layer, marks_empty, marks_null, null_mark,
+    split_name,
 };
 
 use super::{Change, Current, ImportPlan, Leased, Overlap, import_prefix};
@@ -157,8 +158,8 @@ impl Comparison {
 
     /// Secrets and overrides stay, because no file contains them.
     fn is_replaced_by_null(&self, current: &Current) -> bool {
-        let key = current.key.as_bytes();
-        let is_override = key.contains(&b'@') && !marks_empty(key);
+        let key = &current.key;
+        let is_override = key.as_str().is_some_and(has_layer) && !marks_empty(key.as_bytes());
         !current.is_secret() && !is_override && self.is_nulled(&current.key)
     }
 

@@ -9,7 +9,7 @@ use holdfast_kernel::admission::{
     review::{Objection, Review},
 };
 use holdfast_model::{
-    layer::Selector,
+    layer::{Selector, split_layer},
     record::Record,
     rollout,
     schema::{ConfigSchema, SchemaChecker, SchemaProblem},
@@ -122,7 +122,7 @@ fn is_record(state: &State, key: &Key) -> bool {
 /// Relies on the keys that a rule can relate to this one, so that writes of unrelated fields do not conflict.
 fn rely_on_group(review: &mut Review<'_>, checker: &SchemaChecker, name: &str) {
     let prefix = &checker.schema().prefix;
-    let group = checker.group(name.split('@').next().unwrap_or(name));
+    let group = checker.group(split_layer(name).0);
     if group.is_empty() {
         return review.rely_on(KeyRange::prefix(prefix));
     }
@@ -170,7 +170,7 @@ fn caused(review: &Review<'_>, checker: &SchemaChecker, names: &[&str]) -> BTree
             // The caller may not be allowed to read the other values.
             if !names
                 .iter()
-                .any(|name| name.split('@').next() == Some(&problem.field))
+                .any(|name| split_layer(name).0 == problem.field)
             {
                 problem.found = None;
             }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use holdfast_client::{
     Client, Key, Value,
     formats::{self, Dialect, ImportPlan, Overlap, Parameter},
+    internal::spelling,
 };
 use holdfast_model::layer::marks_null;
 
@@ -78,6 +79,7 @@ impl Draft {
         };
         source::warn(output, &content);
         let mut document = source::take_document(&mut content);
+        spelling::adopt(client, prefix, &mut document).await?;
         let is_empty = document.entries.is_empty() && document.deletions.is_empty();
 
         let mut secrets = Secrets::take(&mut document, prefix, options.secret_patterns, output)?;

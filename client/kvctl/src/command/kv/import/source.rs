@@ -11,6 +11,7 @@ use holdfast_client::{
         self, Dialect, Document, FileContent, FileFormat, FileWarning, InvalidFile, Parameter,
         SettingsFile, TextEncoding, WarningReason, import_prefix,
     },
+    internal::spelling,
     limits,
 };
 use holdfast_model::layer::null_mark;
@@ -70,6 +71,7 @@ impl FileArguments {
         }
         warn(output, &content);
         let mut document = content.document;
+        spelling::adopt(client, prefix, &mut document).await?;
         let secrets = Secrets::take(&mut document, prefix, patterns, output)?;
         let prefix = import_prefix(prefix);
         secrets

@@ -2,6 +2,7 @@
 
 use futures::future::try_join_all;
 use holdfast_client::{Capability, ConfigLayers, FleetEntry, Key, KeyRange, Standing};
+use holdfast_model::layer::split_layer;
 use maud::{Markup, html};
 
 use crate::{
@@ -30,7 +31,7 @@ pub(super) async fn section(
 ) -> Result<Markup, CommandError> {
     let client = &console.client;
     let text = key.as_str().unwrap_or_default();
-    let name = text.split('@').next().unwrap_or_default();
+    let (name, _) = split_layer(text);
     let Ok(base) = Key::try_from(name) else {
         return Ok(html! {});
     };
@@ -158,7 +159,7 @@ async fn of_asked_reader(
         }
         (table(&["Layer", "Value", "State"], "No layer sets this key.", rows))
         @for key in &layers.odd {
-            (Tone::Warning.message(format!("{key} is not a valid layer: use role:NAME or node:NAME after the @.")))
+            (Tone::Warning.message(format!("{key} is another setting, and no override: an override ends in @role:NAME or @node:NAME.")))
         }
     })
 }

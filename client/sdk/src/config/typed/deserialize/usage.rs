@@ -311,5 +311,5 @@ fn value_of(node: &Node) -> Value {
     }
 }
 
-/// No field has this name.
-const PROBE: &str = "@probe";
+/// No field has this name, because its last part is empty.
+const PROBE: &str = "@probe/";

@@ -27,6 +27,7 @@ use crate::{
         typed::keys::{Keys, Write},
         values::leaf_value,
     },
+    internal::spelling::Spellings,
     limits,
 };
 
@@ -48,6 +49,7 @@ pub(super) struct Draft<'a> {
     secrets: SecretFields,
     keys: Keys,
     index: Index,
+    spellings: Spellings,
     /// The groups that are stored as one JSON value. `{}` is none, because keys below it fill it.
     documents: BTreeMap<Key, Json>,
     /// Those of them that have yet to be written.
@@ -68,6 +70,7 @@ impl<'a> Draft<'a> {
             secrets: secrets.collect(),
             keys: start.stored.next(),
             index: Index::of(start.prefix, start.stored),
+            spellings: Spellings::of(start.prefix, start.stored.entries.keys()),
             documents: documents.collect(),
             edited: BTreeMap::new(),
         }
@@ -269,7 +272,8 @@ impl<'a> Draft<'a> {
     /// Gives each secret, list and single value a key.
     fn add(&mut self, field: &FieldPath, value: &Json, layer: &Layer) -> Result<(), SaveError> {
         let parts: Vec<_> = field.iter().map(|name| encode_if_needed(name)).collect();
-        let name = format!("{}{}", self.start.prefix, parts.join("/"));
+        let name = self.spellings.stored(&parts.join("/"));
+        let name = format!("{}{name}", self.start.prefix);
         let is_secret = self.secrets.contains(field);
         let layer = self.start.kept.moves().layer(field).unwrap_or(layer);
         let key = match (layer, value) {
