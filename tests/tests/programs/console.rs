@@ -11,7 +11,7 @@ mod http;
 mod imports;
 mod overview;
 mod parameters;
-mod safe_defaults;
+pub(crate) mod safe_defaults;
 mod scale;
 mod secrets;
 mod served;

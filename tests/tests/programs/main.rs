@@ -31,6 +31,7 @@ mod releases;
 mod rollback;
 mod sealed_format;
 mod secret_ends;
+mod secret_rules;
 mod settings_files;
 mod start;
 mod stray_at_signs;
