@@ -92,8 +92,8 @@ pub(super) fn permission_denied() -> Status {
     Status::new(Code::PermissionDenied, PERMISSION_DENIED)
 }
 
-/// Plaintext for a secret. etcd has no such error, and its clients show the text.
-fn is_secret(why: &str) -> Status {
+/// A write that involves a secret. etcd has no such error, and its clients show the text.
+pub(super) fn is_secret(why: &str) -> Status {
     Status::new(
         Code::PermissionDenied,
         format!("{PERMISSION_DENIED}: {why}"),

@@ -38,7 +38,7 @@ impl EtcdApi {
     pub(super) fn allow_write(&self, range: &KeyRange) -> Result<(), Status> {
         if self.context.read(|state| writes_secret(state, range)) {
             Err(holdfast_kernel::audit::with_target(
-                error::permission_denied(),
+                error::is_secret(INVOLVES_SECRET),
                 range.start(),
             ))
         } else {
@@ -55,7 +55,7 @@ impl EtcdApi {
         let touches =
             |state: &State| state.has_secrets() && is_touching(state, request, only_reads);
         if self.context.read(touches) {
-            Err(error::permission_denied())
+            Err(error::is_secret(INVOLVES_SECRET))
         } else {
             Ok(())
         }
@@ -77,3 +77,6 @@ fn is_touching(state: &State, request: &TxnRequest, only_reads: bool) -> bool {
             None => false,
         })
 }
+
+const INVOLVES_SECRET: &str = "the request involves a secret, and nothing was changed; use `kvctl secret put` to change a \
+    secret, or `kvctl delete` to remove it";

@@ -9,7 +9,7 @@ use holdfast_client::{
     secret::{self, SecretType},
 };
 use holdfast_model::layer::{self, Layer, Selector, split_name};
-use holdfast_proto::{LeaseId, folder_versions::FolderVersions, v1};
+use holdfast_proto::{LeaseId, folder_versions::FolderVersions, overrides, v1};
 use serde_json::{Value as Json, json};
 
 use super::reply::Failure;
@@ -122,6 +122,13 @@ impl Folder {
 impl Field {
     pub(super) fn chosen(&self) -> Option<&v1::Entry> {
         self.entries.get(self.chosen?.1)
+    }
+
+    /// Whether one of its entries is an override of a secret, and so takes no plaintext.
+    pub(super) fn overrides_secret(&self, entry: &v1::Entry) -> bool {
+        let setting = overrides::setting_of(&entry.key);
+        let mut secrets = self.entries.iter().filter(|it| plain(it).is_none());
+        secrets.any(|secret| setting == Some(&secret.key[..]))
     }
 }
 

@@ -5,7 +5,10 @@
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use holdfast_client::{Key, Operation as Step, Secret, Transaction, Value, secret::SecretType};
 use holdfast_formats::{key_part, passwords::is_new_password};
-use holdfast_model::{advice::quoted, secret::list};
+use holdfast_model::{
+    advice::quoted,
+    secret::{self, list},
+};
 use holdfast_proto::{Backoff, v1};
 use serde_json::{Map, Value as Json};
 
@@ -179,7 +182,12 @@ impl Plan {
         for (part, field) in &earlier.fields {
             for entry in field.entries.iter().filter(|it| it.lease == 0) {
                 if let Some(value) = folder::plain(entry) {
-                    plan.steps.push(Step::put(&key_of(entry)?, value));
+                    if field.overrides_secret(entry) {
+                        plan.secrets
+                            .push((key_of(entry)?, secret::from_value(&value)));
+                    } else {
+                        plan.steps.push(Step::put(&key_of(entry)?, value));
+                    }
                     continue;
                 }
                 let mut secret = gateway.reveal(entry, false, &call.token.caller).await?;

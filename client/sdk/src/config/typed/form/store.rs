@@ -4,7 +4,6 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use aws_lc_rs::digest::{Context, SHA256};
 
-use holdfast_model::secret;
 use holdfast_proto::overrides;
 
 use super::SaveError;
@@ -175,9 +174,7 @@ async fn write(
     let mut written = Vec::new();
     for (key, write) in draft.writes_since(stored) {
         transaction = transaction.then(match write {
-            Write::Plain(value) if overrides_secret(draft, &key) => {
-                Operation::put_secret(&key, secret::from_value(&value))
-            }
+            Write::Plain(value) if overrides_secret(draft, &key) => Operation::put(&key, value),
             Write::Plain(value) => Operation::put(&key, value).replacing_secret(),
             Write::Secret(secret) => Operation::put_secret(&key, secret),
             Write::Deletion => Operation::delete(&key),
@@ -202,7 +199,8 @@ async fn write(
     }
 }
 
-/// The form has decided which of its settings are plain, but an override follows its setting.
+/// The type decides which settings are plain, but it confirms no plain override of a secret. Encrypting one is no way out,
+/// because the type could not read it.
 fn overrides_secret(draft: &Keys, key: &Key) -> bool {
     let setting = overrides::setting_of(key.as_bytes()).and_then(|it| draft.entries.get(it));
     setting.is_some_and(|entry| entry.is_secret())
