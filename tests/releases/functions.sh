@@ -3,6 +3,9 @@
 
 umask 077
 
+# See `have_context`.
+[ ! -f "$HOME/admin/admin.toml" ] || export HOLDFAST_CONTEXT="$HOME/admin/admin.toml"
+
 kvctl() { timeout 30 kvctl -o json "$@"; }
 
 # Repeats a command until it succeeds. The test limits the time.
@@ -44,6 +47,16 @@ add_app() {
 # The options of `kvd run` that are the same on each node of a list.
 list_options() {
     echo --members "$N1,$N2,$N3" --cluster-secret-file cluster-secret --recovery-secret-file recovery-secret
+}
+
+# have_context OPTION...: a protected folder has no context, so this writes one with the secret that the options name.
+have_context() { [ -f "$HOLDFAST_CONTEXT" ] || kvd operator renew --dir n1 --out admin "$@"; }
+
+# A file for `kvctl txn` with more than 512 operations.
+large_transaction() {
+    echo '{"then": ['
+    seq -f '{"delete": "large/%g"},' 600
+    echo '{"put": "large/last", "value": "done"}]}'
 }
 
 # The ids of the cluster and of its members.

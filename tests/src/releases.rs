@@ -22,15 +22,29 @@ impl Release {
         all
     }
 
-    /// The only one whose nodes and clients work with those of this workspace.
+    /// The files with this name of all releases that have one.
+    pub fn all_recorded(name: &str) -> Vec<PathBuf> {
+        let mut files = Vec::from_iter(Self::all().iter().map(|it| it.recorded(name)));
+        files.retain(|file| file.exists());
+        assert!(!files.is_empty(), "no release has {name}");
+        files
+    }
+
+    /// The one whose nodes and clients must work with those of this workspace.
     pub fn previous() -> Self {
         Self(PREVIOUS.to_owned())
     }
 
+    /// The oldest one whose nodes get entries from these, until the cluster has the newest version.
+    pub fn oldest_peer() -> Self {
+        Self(OLDEST_PEER.to_owned())
+    }
+
     /// Those whose nodes must all stop for an upgrade.
-    pub fn before_previous() -> Vec<Self> {
-        let all = Self::all().into_iter();
-        all.filter(|release| release.0 != PREVIOUS).collect()
+    pub fn before_oldest_peer() -> Vec<Self> {
+        let mut all = Self::all();
+        all.retain(|release| ![PREVIOUS, OLDEST_PEER].contains(&&*release.0));
+        all
     }
 
     /// Its version number.
@@ -67,5 +81,6 @@ pub fn prerelease_folder() -> PathBuf {
     folder().join(PRERELEASE)
 }
 
-const PREVIOUS: &str = "b953e546";
+const PREVIOUS: &str = "164e32fa";
+const OLDEST_PEER: &str = "b953e546";
 const PRERELEASE: &str = "prerelease";

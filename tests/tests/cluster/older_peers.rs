@@ -1,4 +1,6 @@
-//! Nodes of the releases before the previous one take no part in a cluster with these nodes. After an upgrade, neither does that one.
+//! Nodes of the releases before the oldest peer take no part in a cluster with these nodes. After an upgrade, neither does that one.
+//!
+//! `operation.rs` mixes these nodes with those of the previous release.
 
 use std::{collections::BTreeMap, fs, path::PathBuf, time::Duration};
 
@@ -11,7 +13,7 @@ use holdfast_tests::{
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "nightly: builds earlier releases"]
 async fn a_node_does_not_start_beside_older_ones_and_keeps_its_folder() {
-    for release in Release::before_previous() {
+    for release in Release::before_oldest_peer() {
         eprintln!("upgrading one node of {release:?}");
         let mut cluster = start(&release).await;
         cluster.stop(2).unwrap();
@@ -38,7 +40,7 @@ async fn a_node_does_not_start_beside_older_ones_and_keeps_its_folder() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "nightly: builds earlier releases"]
 async fn an_older_node_that_returns_gets_no_entries_and_is_reported() {
-    for release in Release::before_previous() {
+    for release in Release::before_oldest_peer() {
         eprintln!("leaving one node at {release:?}");
         let mut cluster = start(&release).await;
         restart_with_upgraded(&mut cluster, &release, 2).await;
@@ -88,8 +90,8 @@ async fn a_node_takes_no_entries_from_an_older_majority() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "nightly: builds earlier releases"]
-async fn the_previous_release_does_not_return_to_an_upgraded_cluster() {
-    let release = Release::previous();
+async fn the_oldest_peer_does_not_return_to_an_upgraded_cluster() {
+    let release = Release::oldest_peer();
     let mut cluster = start(&release).await;
     cluster.upgrade_together().unwrap();
     wait::until_upgraded(&cluster).await.unwrap();
@@ -119,7 +121,7 @@ async fn the_previous_release_does_not_return_to_an_upgraded_cluster() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "nightly: builds earlier releases"]
 async fn a_rule_from_before_the_upgrade_covers_what_it_says_or_is_refused() {
-    let mut cluster = start(&Release::previous()).await;
+    let mut cluster = start(&Release::oldest_peer()).await;
     let admin = Operator::of(&cluster);
     for command in ["role set shop", "role create shop", "grant add shop"] {
         let refused = admin.run(&format!("{command} --allow read:shop")).await;

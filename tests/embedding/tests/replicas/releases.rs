@@ -12,12 +12,13 @@ use holdfast_server::{
     client::{Config, ConfigBuilder, Secret},
     internal::{
         dir::NodeDir,
-        identity::{CertificateAuthority, NodeKey, authority::to_pem},
+        identity::{CertificateAuthority, PublicKey, authority::to_pem, public_key_of},
     },
     node::Node,
 };
 use serde::Deserialize;
 use serde_json::json;
+use tokio_rustls::rustls::pki_types::{CertificateDer, pem::PemObject as _};
 
 use crate::{
     folders::opens_alone,
@@ -146,6 +147,41 @@ async fn versions_that_earlier_releases_have_marked_still_decrypt() {
     }
 }
 
+#[tokio::test]
+async fn lists_with_secrets_of_earlier_releases_are_read_from_the_cache_and_the_store() {
+    for archive in archives("lists.tar.gz") {
+        eprintln!("opening {}", archive.display());
+        let site = unpack(&archive);
+        let run = |index| start(site.replica(index).recovery_secret(RECOVERY_SECRET));
+        let alone = run(0).await;
+        assert_has_accounts(&alone).await;
+
+        let uncached = run(1).await;
+        uncached.ready_within(TIMEOUT).await.unwrap();
+        assert_has_accounts(&uncached).await;
+    }
+}
+
+/// The settings of `write_lists.rs`.
+#[derive(Deserialize)]
+struct Mail {
+    accounts: Vec<Account>,
+}
+
+#[derive(Deserialize)]
+struct Account {
+    user: String,
+    password: Secret<String>,
+}
+
+async fn assert_has_accounts(node: &Node) {
+    let mail = node.client().config::<Mail>("mail/").reveal("test");
+    let mail = mail.without_reports().open().await.unwrap().load_full();
+    let accounts = mail.accounts.iter();
+    let logins = Vec::from_iter(accounts.map(|it| format!("{}:{}", it.user, it.password.expose())));
+    assert_eq!(logins, ["ann:hunter2", "bob:hunter3"]);
+}
+
 /// The settings of `write_caches.rs`.
 #[derive(Deserialize)]
 struct Shop {
@@ -250,13 +286,10 @@ pub(crate) fn unpack(archive: &Path) -> Site {
 fn replace_ca(dir: &NodeDir, ca: &CertificateAuthority) {
     let tls = dir.path().join("tls");
     let node = dir.configuration();
-    let key = NodeKey::from_pem(&fs::read_to_string(tls.join("node.key")).unwrap()).unwrap();
-    let signed = ca.sign_node(
-        &node.name,
-        &key.public_key(),
-        &node.advertise,
-        SystemTime::now(),
-    );
+    // In a protected folder, the private key is encrypted.
+    let old = CertificateDer::from_pem_file(tls.join("node.crt")).unwrap();
+    let key = PublicKey::from_der(&public_key_of(&old).unwrap()).unwrap();
+    let signed = ca.sign_node(&node.name, &key, &node.advertise, SystemTime::now());
     fs::write(tls.join("node.crt"), to_pem(&signed.unwrap())).unwrap();
     fs::write(tls.join("ca.crt"), ca.certificate_pem()).unwrap();
     fs::write(tls.join("ca.key"), ca.key().to_pem().as_bytes()).unwrap();

@@ -4,9 +4,10 @@ use std::{fs, path::PathBuf, time::SystemTime};
 
 use holdfast_server::internal::{
     dir::NodeDir,
-    identity::{CertificateAuthority, NodeKey, authority::to_pem},
+    identity::{CertificateAuthority, PublicKey, authority::to_pem, public_key_of},
     operator,
 };
+use rustls::pki_types::{CertificateDer, pem::PemObject as _};
 
 /// Keeps the cluster's id and the keys of the nodes. The first folder gets the administrator's context.
 pub(super) fn replace_ca(folders: &[PathBuf]) {
@@ -20,8 +21,10 @@ pub(super) fn replace_ca(folders: &[PathBuf]) {
     let mut addresses = Vec::new();
     for dir in &dirs {
         let (tls, node) = (dir.path().join("tls"), dir.configuration());
-        let key = NodeKey::from_pem(&fs::read_to_string(tls.join("node.key")).unwrap()).unwrap();
-        let signed = ca.sign_node(&node.name, &key.public_key(), &node.advertise, now);
+        // In a protected folder, the private key is encrypted.
+        let old = CertificateDer::from_pem_file(tls.join("node.crt")).unwrap();
+        let key = PublicKey::from_der(&public_key_of(&old).unwrap()).unwrap();
+        let signed = ca.sign_node(&node.name, &key, &node.advertise, now);
         fs::write(tls.join("node.crt"), to_pem(&signed.unwrap())).unwrap();
         fs::write(tls.join("ca.crt"), ca.certificate_pem()).unwrap();
         fs::write(tls.join("ca.key"), ca.key().to_pem().as_bytes()).unwrap();

@@ -8,10 +8,7 @@ use super::{ca::replace_ca, shell::Shell};
 
 #[tokio::test]
 async fn listed_nodes_of_earlier_releases_continue_their_cluster() {
-    let mut archives = Vec::from_iter(Release::all().iter().map(|it| it.recorded("listed.tar.gz")));
-    archives.retain(|archive| archive.exists());
-    assert!(!archives.is_empty());
-    for archive in archives {
+    for archive in Release::all_recorded("listed.tar.gz") {
         eprintln!("opening {}", archive.display());
         let mut shell = Shell::new(None, None);
         shell.set("DATA", archive.display());
@@ -20,8 +17,6 @@ async fn listed_nodes_of_earlier_releases_continue_their_cluster() {
         replace_ca(&["n1", "n2", "n3"].map(|node| shell.folder.join(node)));
         // As the steps of the upgrade say.
         shell.succeed("cp -r n1/context admin").await;
-        let context = shell.folder.join("admin/admin.toml");
-        shell.set("HOLDFAST_CONTEXT", context.display());
         for node in 1..=3 {
             let run = format!("kvd run --dir n{node} --advertise $N{node} $(list_options) &");
             shell.run(&run).await;

@@ -5,6 +5,7 @@ mod command_lines;
 mod data;
 mod full_stop;
 mod listed;
+mod passphrase;
 mod record;
 mod shell;
 mod transcript;

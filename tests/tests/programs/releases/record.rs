@@ -1,9 +1,10 @@
 //! Writes the files in `tests/releases/COMMIT` with the programs of that release. Existing files stay.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
-use holdfast_client::{Client, Context, PutOptions, Report, Retention, Subject};
+use holdfast_client::{Client, Context, PutOptions, Report, Retention, Secret, Subject};
 use holdfast_tests::{harness::wait, releases::Release};
+use serde_json::json;
 
 use super::{
     data::RESTORE,
@@ -20,7 +21,7 @@ async fn write_missing_files() {
         if release == Release::previous() && !commands.exists() {
             record(&mut shell(), &script("commands.txt", &release.0), &commands).await;
         }
-        for name in ["data", "cluster", "listed"] {
+        for name in ["data", "cluster", "listed", "passphrase"] {
             let has_script = !script(&format!("{name}.txt"), &release.0).is_empty();
             if has_script && !release.recorded(&format!("{name}.tar.gz")).exists() {
                 write_data(&mut shell(), &release, name).await;
@@ -39,6 +40,7 @@ async fn write_data(shell: &mut Shell, release: &Release, name: &str) {
     for line in script(&format!("{name}.txt"), &release.0) {
         match line.as_str() {
             "@sdk" => write_with_the_sdk(shell).await,
+            "@form" => save_a_list_with_secrets(shell).await,
             "@start" => shell.start_node().await,
             "@stop" => shell.stop(),
             "@stop-latest" => shell.stop_latest(),
@@ -53,8 +55,7 @@ async fn write_data(shell: &mut Shell, release: &Release, name: &str) {
 
 /// The records that `kvctl` cannot write.
 async fn write_with_the_sdk(shell: &Shell) {
-    let context = Context::load(shell.folder.join("n1/context/admin.toml")).unwrap();
-    let client = Client::connect(&context).await.unwrap();
+    let client = connect(shell).await;
     client.put("pruned/key", 0).await.unwrap();
     let written = client.put("pruned/key", 1).await.unwrap();
     client.compact(written.revision).await.unwrap();
@@ -102,6 +103,22 @@ async fn write_with_the_sdk(shell: &Shell) {
         ));
         assert!(reporter.sent(TIMEOUT).await);
     }
+}
+
+/// A form also compares all keys without a lease.
+async fn save_a_list_with_secrets(shell: &Shell) {
+    let client = connect(shell).await;
+    let mail = client.config::<BTreeMap<String, Vec<Secret<String>>>>("mail/");
+    let mail = mail.reveal("test").allow_empty_start().without_reports();
+    let mail = mail.open().await.unwrap();
+    let mut form = mail.form().await.unwrap();
+    form.settings = json!({"accounts": ["hunter2", "hunter3"]});
+    mail.save(&form, "two accounts").await.unwrap();
+}
+
+async fn connect(shell: &Shell) -> Client {
+    let context = Context::load(shell.folder.join("n1/context/admin.toml")).unwrap();
+    Client::connect(&context).await.unwrap()
 }
 
 const TIMEOUT: Duration = Duration::from_secs(30);
