@@ -11,7 +11,7 @@ Release: %{holdfast_revision}
 Summary: Replicated store for parameters, secrets and certificates
 License: Apache-2.0
 Requires: ca-certificates
-Requires(post): /usr/bin/systemd-sysusers, coreutils
+Requires(post): /usr/bin/systemd-sysusers, coreutils, findutils, grep, sed
 
 %description
 Holdfast gives every node of a small service cluster the same parameters,

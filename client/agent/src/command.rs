@@ -7,9 +7,7 @@ mod render;
 pub(crate) mod run;
 mod wait;
 
-use std::{path::Path, process::ExitCode};
-
-use holdfast_os::guarded_fs;
+use std::process::ExitCode;
 
 use crate::{
     arguments::{Arguments, Command},
@@ -17,14 +15,6 @@ use crate::{
 };
 
 pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode, CommandError> {
-    match &arguments.command {
-        // Windows refuses such settings when it loads them.
-        _ if cfg!(windows) => {}
-        Command::Run(run) => warn_if_shared(&run.config),
-        Command::Render(render) => warn_if_shared(&render.config),
-        Command::Check(check) => warn_if_shared(&check.config),
-        _ => {}
-    }
     match arguments.command {
         Command::Run(run) => run::run(&run).await,
         Command::Render(render) => render::run(&render).await,
@@ -40,16 +30,5 @@ pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode, CommandError> 
             crate::error::Exit::Usage,
             "this command is for Windows; here, use `systemctl enable --now kvagent`",
         )),
-    }
-}
-
-/// Settings name hooks, so no check of paths can limit their author.
-fn warn_if_shared(settings: &Path) {
-    if settings.is_file() && guarded_fs::is_shared(settings) {
-        anstream::eprintln!(
-            "warning: another user can change {}, and so act as root; keep the settings where only root \
-             can change them",
-            settings.display()
-        );
     }
 }

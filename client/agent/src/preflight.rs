@@ -5,11 +5,12 @@
 mod addresses;
 mod paths;
 mod sandbox;
+mod writers;
 
-use std::path::Path;
+use std::{collections::BTreeSet, path::Path};
 
 use holdfast_client::{ClientOptions, certificates::keystore};
-use holdfast_os::Owner;
+use holdfast_os::{Owner, guarded_fs};
 
 pub(crate) use self::{addresses::claim_addresses, sandbox::Sandbox};
 use crate::{
@@ -28,6 +29,8 @@ pub(crate) async fn load(file: &Path, sandbox: Option<&Sandbox>) -> Result<Setti
             .err()
             .map(|error| error.to_string()),
     );
+    problems.extend(writers::problems(&settings));
+    // The package does not restart an agent whose check ends with `Usage`.
     let exit = if problems.is_empty() {
         Exit::Failed
     } else {
@@ -43,6 +46,8 @@ pub(crate) async fn load(file: &Path, sandbox: Option<&Sandbox>) -> Result<Setti
     );
     problems.extend(addresses::problems(&settings).await);
     problems.extend(paths::problems(&settings, sandbox));
+    let mut seen = BTreeSet::new();
+    problems.retain(|problem| seen.insert(problem.clone()));
     if problems.is_empty() {
         Ok(settings)
     } else {
@@ -109,6 +114,7 @@ fn check_set(set: &SetSettings) -> Vec<String> {
     for file in &set.files {
         let path = file.path.display();
         if let Some(template) = &file.template
+            && guarded_fs::check_trusted(template).is_ok()
             && let Err(error) = render::check(template)
         {
             problems.push(format!("{}.file[{path}]: {}", set.table(), chain(&error)));

@@ -135,6 +135,8 @@ pub(crate) enum SettingsError {
     Unreadable { path: PathBuf, source: io::Error },
     #[error("the settings {} are not valid: {why}", path.display())]
     Malformed { path: PathBuf, why: String },
+    #[error(transparent)]
+    Untrusted(io::Error),
 }
 
 /// A field with an invalid value.
@@ -189,7 +191,8 @@ impl Settings {
             path: path.to_owned(),
             source,
         };
-        let text = guarded_fs::read_to_string(path).map_err(unreadable)?;
+        guarded_fs::check_trusted(path).map_err(SettingsError::Untrusted)?;
+        let text = guarded_fs::read_trusted(path).map_err(unreadable)?;
         #[cfg(windows)]
         crate::windows::settings::check_writers(path)?;
         Self::from_text(&std::path::absolute(path).map_err(unreadable)?, text)

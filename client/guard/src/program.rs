@@ -31,6 +31,8 @@ pub struct ProgramPlan {
     pub group: i32,
     /// Whether its other processes stay if it exits by itself, without a signal or an interruption.
     pub leaves_background: bool,
+    /// Whether settings name it, and not the caller. Root then refuses a program that another user can change.
+    pub is_from_settings: bool,
 }
 
 /// A [`Workload`] that is a program.
@@ -70,8 +72,14 @@ impl Program {
         set_child_subreaper(Some(getpid()))?;
         mark_descendants();
         let mut ended = signal(SignalKind::child())?;
-        let mut command = Command::new(program);
-        command.args(arguments).envs(self.plan.variables.clone());
+        let mut command = if self.plan.is_from_settings {
+            holdfast_os::command(program, arguments)?.into_std()
+        } else {
+            let mut command = Command::new(program);
+            command.args(arguments);
+            command
+        };
+        command.envs(self.plan.variables.clone());
         // These are meant for the guard.
         if std::env::var("WATCHDOG_PID") == Ok(getpid().as_raw_pid().to_string()) {
             for name in ["NOTIFY_SOCKET", "WATCHDOG_PID", "WATCHDOG_USEC"] {

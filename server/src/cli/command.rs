@@ -40,7 +40,6 @@ use self::{
 use crate::cli::{
     demo,
     dev::{self, DevOptions},
-    owner,
     run::{self, RunOptions},
     service_dir,
     telemetry::{LogFormat, LogLevel},
@@ -250,12 +249,7 @@ impl Arguments {
             Command::Operator(arguments) => arguments.execute(),
             Command::Run(arguments) => arguments.execute(),
             Command::Ready(arguments) => arguments.execute(),
-            Command::Dev(arguments) => {
-                if let Some(dir) = &arguments.dir {
-                    owner::warn_if_shared(dir);
-                }
-                dev::run(&arguments.options()).map_err(Into::into)
-            }
+            Command::Dev(arguments) => dev::run(&arguments.options()).map_err(Into::into),
             Command::Demo => match demo::run() {
                 Ok(true) => Ok(()),
                 Ok(false) => return ExitCode::FAILURE,

@@ -122,9 +122,11 @@ impl Home {
     pub(crate) fn open(dir: Option<&Path>) -> io::Result<Self> {
         match dir {
             Some(dir) => {
-                // Refuses root's way through a link of another user.
+                guarded_fs::check_trusted(dir)?;
                 if guarded_fs::is_shared(dir) {
                     guarded_fs::create_dir_all(dir, 0o700)?;
+                    // In a folder like /tmp, another user may have been faster.
+                    guarded_fs::check_trusted(dir)?;
                 }
                 Ok(Self::Kept(std::path::absolute(dir)?))
             }

@@ -1,11 +1,12 @@
 //! Root works in a folder of another user with the rights of that user.
 //!
 //! The owner of a node's folder decides where its links lead, where backups go and which commands the node runs. The
-//! user changes for the whole process, so only the commands of `kvd` do this.
+//! user changes for the whole process, so only the commands of `kvd` do this. Where root keeps its rights, it refuses settings that
+//! another user can change.
 
 use std::{
     ffi::CString,
-    fs::{File, Metadata},
+    fs::{self, File, Metadata},
     io,
     os::{fd::AsRawFd as _, unix::fs::MetadataExt as _},
     path::{Path, PathBuf},
@@ -27,21 +28,32 @@ pub(crate) struct AsOwner {
 }
 
 impl AsOwner {
-    /// Like [`Self::of_new`], for the folder of a node.
+    /// Like [`Self::of`], for a folder that may not exist yet.
     pub(crate) fn of_new_node(dir: &Path) -> Result<Self, DirError> {
         refuse_nested(dir)?;
-        Self::of_new(dir)
+        Self::of_new(dir)?.with_trusted_settings(dir)
     }
 
-    /// Like [`Self::of`], for a folder that may not exist yet.
+    /// For a folder without settings, which may not exist yet.
     pub(crate) fn of_new(dir: &Path) -> Result<Self, DirError> {
         if guarded_fs::is_shared(dir) {
             guarded_fs::create_dir_all(dir, 0o700).map_err(failed("could not create", dir))?;
         }
-        Self::of(dir)
+        Self::of_any(dir)
     }
 
+    /// For the folder of a node.
     pub(crate) fn of(dir: &Path) -> Result<Self, DirError> {
+        Self::of_any(dir)?.with_trusted_settings(dir)
+    }
+
+    /// Only fails if the process still has the rights of root.
+    fn with_trusted_settings(self, dir: &Path) -> Result<Self, DirError> {
+        check_settings(&self.path).map_err(failed("could not use", dir))?;
+        Ok(self)
+    }
+
+    fn of_any(dir: &Path) -> Result<Self, DirError> {
         let mut this = Self {
             path: dir.to_owned(),
             _folder: None,
@@ -105,12 +117,9 @@ impl AsOwner {
             Rights::of_owner(&meta)?.assume()?;
             // The owner may have no access to the folders above.
             !std::path::absolute(dir)?.is_dir()
-        } else if guarded_fs::is_shared(&pinned.join(CONFIGURATION)) {
-            warn_if_shared(dir);
-            false
         } else {
-            // Another user could exchange the folder, but not its content.
-            true
+            // That helps only if another user could exchange the folder, but not its content.
+            !guarded_fs::is_shared(&pinned.join(CONFIGURATION))
         };
         if needs_descriptor {
             tracing::info!("{} stands for {}", pinned.display(), dir.display());
@@ -129,15 +138,16 @@ impl Drop for AsOwner {
     }
 }
 
-/// For a folder in which root keeps its own rights.
-pub(crate) fn warn_if_shared(dir: &Path) {
-    if dir.exists() && guarded_fs::is_shared(dir) {
-        anstream::eprintln!(
-            "warning: another user can change {}, and so act as root; let only root write to it, or give \
-             it to that user with `chown -R`",
-            dir.display()
-        );
+/// Refuses the settings and command files in a folder, and the folder itself.
+fn check_settings(folder: &Path) -> io::Result<()> {
+    guarded_fs::check_trusted(&folder.join(CONFIGURATION))?;
+    for entry in fs::read_dir(folder).into_iter().flatten() {
+        let path = entry?.path();
+        if path.extension().is_some_and(|it| it == "toml") {
+            guarded_fs::check_trusted(&path)?;
+        }
     }
+    Ok(())
 }
 
 struct Rights {

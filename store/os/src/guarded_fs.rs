@@ -4,6 +4,9 @@
 //! to what that user could read or change anyway. The folder at its end stays open, so it cannot be exchanged between
 //! the check and the use.
 //!
+//! Settings, templates and programs decide what root does, so no check of paths can limit their author. Root refuses them
+//! if another user can change them: see [`check_trusted`].
+//!
 //! On Linux, nothing is checked for other users than root. On Windows, everyone is refused a path that another user owns in part,
 //! except to read what the caller has named. Other systems check nothing.
 
@@ -12,6 +15,10 @@ mod rights;
 #[cfg(test)]
 #[cfg(target_os = "linux")]
 mod tests;
+#[cfg(target_os = "linux")]
+mod trust;
+#[cfg(target_os = "linux")]
+mod volumes;
 #[cfg(target_os = "linux")]
 mod walk;
 
@@ -176,6 +183,32 @@ pub fn is_shared(path: &Path) -> bool {
         }
         Err(_) => true,
     }
+}
+
+/// Fails if the caller is root on Linux, and another user can change the file at `path`, a folder above it or a link on the
+/// way. What is in a volume of this container passes. So does a path that leads nowhere, whose use reports that.
+pub fn check_trusted(path: &Path) -> io::Result<()> {
+    match require_trusted(path) {
+        // Only a refusal has an inner error.
+        Err(error) if error.get_ref().is_some() => Err(error),
+        _ => Ok(()),
+    }
+}
+
+/// Like [`read_to_string`], for a file that must pass [`check_trusted`].
+pub fn read_trusted(path: &Path) -> io::Result<String> {
+    require_trusted(path)?;
+    read_to_string(path)
+}
+
+/// Under root, this also fails for a missing file, which another user could still create in a folder like `/tmp`.
+#[cfg_attr(not(target_os = "linux"), expect(unused_variables))]
+pub(crate) fn require_trusted(path: &Path) -> io::Result<()> {
+    #[cfg(target_os = "linux")]
+    if walk::is_root() {
+        return trust::check(path);
+    }
+    Ok(())
 }
 
 /// The location for [`Access::Entry`].

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`replace_file`], [`Replacement`] | replace a file, so that a crash leaves the old or the new content |
 //! | [`reserve`] | keep disk space for writes that must not fail |
-//! | [`guarded_fs`] | open paths as root that another user may have redirected |
+//! | [`guarded_fs`] | open paths as root that another user may have redirected, and refuse settings that another user can change |
 //! | [`Directory`] | change the entries of an open directory without following links |
 //! | [`FolderWatcher`] | learn of changes in folders, and which files are still being written |
 //! | [`Owner`], [`Access`], [`modes`] | look up users, and set owners and modes |

@@ -341,9 +341,10 @@ async fn after_a_crash_at_any_step_the_secret_in_use_is_stored() {
 async fn the_deposited_key_opens_a_luks_image_also_after_an_interrupted_replacement() {
     let script =
         Path::new(env!("CARGO_MANIFEST_DIR")).join("../client/agent/packaging/luks-escrow.sh");
-    let settings =
-        format!("exec = [{script:?}, \"@DIR@/image\", \"@DIR@/own.key\"]\nafter_reveal = \"1ms\"");
-    let mut subject = Subject::new(&settings).await;
+    let settings = "exec = ['@DIR@/luks', '@DIR@/image', '@DIR@/own.key']\nafter_reveal = '1ms'";
+    let mut subject = Subject::new(settings).await;
+    // Root would not run it from the checkout of another user.
+    fs::copy(script, subject.agent.join("luks")).unwrap();
     let folder = subject.agent.join("");
     let cryptsetup = |line: &str| {
         let ran = Command::new("cryptsetup")

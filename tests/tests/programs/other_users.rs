@@ -1,5 +1,7 @@
 //! Root runs the programs on folders that belong to another user.
 
+mod settings;
+
 use std::{
     fs,
     os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink},
@@ -208,17 +210,16 @@ async fn kvd_works_with_the_rights_of_the_folders_owner() {
     assert_eq!(fs::read(setup.at("root/file")).unwrap(), b"root's");
     assert_eq!(fs::read_dir(setup.at("root")).unwrap().count(), 1);
 
-    // A node of root keeps working in and below a folder of another user.
+    // A node of root works below a folder of another user, but not in one.
     setup.run("kvd init --dir home/roots").await.success();
     assert_eq!(setup.at("home/roots/tls").metadata().unwrap().uid(), 0);
+    let renew = "kvd operator renew --dir home/roots";
+    setup.run(renew).await.success();
     setup
         .run(&format!("chown {USER} home/roots"))
         .await
         .success();
-    setup
-        .run("kvd operator renew --dir home/roots")
-        .await
-        .fails(0, &["act as root"]);
+    setup.run(renew).await.fails(1, &["root does not use"]);
 }
 
 #[tokio::test]
@@ -227,29 +228,18 @@ async fn kvagent_follows_no_link_of_a_user_to_files_of_root() {
     let setup = Setup::new().await;
     let _node = setup.start().await;
     fs::write(setup.at("agent.toml"), AGENT_SETTINGS).unwrap();
-    fs::write(setup.at("other/template"), "{% include 'part' %}").unwrap();
-    fs::write(setup.at("other/part"), "text").unwrap();
     let render = "kvagent render --once --config agent.toml";
     setup.run(render).await.success();
     setup
-        .run(&format!("chown {USER} other/records agent.toml"))
+        .run(&format!("chown {USER} other/records"))
         .await
         .success();
-    setup
-        .run(render)
-        .await
-        .fails(0, &["ignoring a record", "act as root"]);
+    setup.run(render).await.fails(0, &["ignoring a record"]);
 
     setup.run("chmod 600 root/file").await.success();
     setup.link("other/records/a.json.new", "root/file");
     setup.run(render).await.success();
     assert!(!setup.at("other/records/a.json.new").is_symlink());
-    for link in ["other/part", "other/template"] {
-        setup.link(link, "root/file");
-        let refused = format!("{:?}", setup.run(render).await);
-        assert!(refused.contains("root does not"), "{link}: {refused}");
-        fs::remove_file(setup.at(link)).unwrap();
-    }
     assert_eq!(fs::read(setup.at("root/file")).unwrap(), b"root's");
 }
 
@@ -263,5 +253,5 @@ prefixes = ["a/"]
 
 [[set.file]]
 path = "file"
-template = "other/template"
+format = "json"
 "#;

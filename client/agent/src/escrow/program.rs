@@ -92,7 +92,7 @@ async fn run(
     let [_, _, id] = escrow::parts(key.as_bytes()).unwrap_or_default();
     // With a pipe, the agent also waits for the background processes that have it.
     let has_output = settings.format == SecretFormat::Bitlocker;
-    let mut command = holdfast_os::command(name, arguments);
+    let mut command = program::prepare(name, arguments)?;
     command
         .env("HOLDFAST_ESCROW_KEY", key.to_string())
         .env("HOLDFAST_ESCROW_ID", id)
@@ -158,7 +158,7 @@ pub(crate) fn check(settings: &EscrowSettings) -> Option<String> {
     let commands = [("exec", &settings.exec), ("check", &settings.check)];
     commands.into_iter().find_map(|(field, command)| {
         let name = command.first()?;
-        (!holdfast_os::is_program(name)).then(|| {
+        holdfast_os::find_program(name).is_none().then(|| {
             format!(
                 "{}.{field}: {name} is not an executable file; install it, or give its full path",
                 settings.table()

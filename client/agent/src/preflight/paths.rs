@@ -24,12 +24,11 @@ pub(super) fn problems(settings: &Settings, sandbox: Option<&Sandbox>) -> Vec<St
         problems.extend(problem.map(|why| format!("{field}: {why}")));
     }
     problems.extend(missing_programs(settings));
-    problems.dedup();
     problems
 }
 
-/// A program that the agent installs itself, or finds from its working folder, is not looked for.
-fn missing_programs(settings: &Settings) -> Vec<String> {
+/// The programs of all checks, hooks and health checks, with their tables.
+pub(super) fn hook_programs(settings: &Settings) -> impl Iterator<Item = (String, PathBuf)> {
     let of_sets = settings.sets.iter().flat_map(|set| {
         let check = set.check.as_ref().and_then(|check| program(&check.exec));
         let all = programs(set.hook.as_ref(), set.health.as_ref()).chain(check);
@@ -39,13 +38,18 @@ fn missing_programs(settings: &Settings) -> Vec<String> {
         let all = programs(service.hook.as_ref(), service.health.as_ref());
         all.map(|program| (service.table(), program))
     });
+    of_sets.chain(of_services)
+}
+
+/// A program that the agent installs itself, or finds from its working folder, is not looked for.
+fn missing_programs(settings: &Settings) -> Vec<String> {
     let own: Vec<_> = settings.sets.iter().flat_map(SetSettings::paths).collect();
     let is_missing = |path: &Path| {
         (path.is_absolute() || path.components().count() == 1)
             && !own.iter().any(|own| path.starts_with(own))
-            && !holdfast_os::is_program(&path.to_string_lossy())
+            && holdfast_os::find_program(path).is_none()
     };
-    let missing = of_sets.chain(of_services).filter(|(_, it)| is_missing(it));
+    let missing = hook_programs(settings).filter(|(_, it)| is_missing(it));
     let describe = |(table, path): (String, PathBuf)| {
         let path = path.display();
         format!("{table}: {path} is missing or not executable; install it, or correct exec")

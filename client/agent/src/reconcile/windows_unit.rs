@@ -263,7 +263,7 @@ async fn powershell(
         "-Command",
         &format!("{FIND_RESOURCE}{script}"),
     ];
-    let mut command = holdfast_os::command(POWERSHELL, &arguments.map(str::to_owned));
+    let mut command = program::prepare(POWERSHELL, &arguments.map(str::to_owned))?;
     command
         .envs(context.variables.clone())
         .env("HOLDFAST_RESOURCE", resource);

@@ -58,6 +58,7 @@ impl Plan {
             program: ProgramPlan {
                 command: settings.exec.iter().flatten().map(Into::into).collect(),
                 variables: variables.collect(),
+                is_from_settings: true,
                 ..ProgramPlan::default()
             },
             address: addresses.next(),

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use holdfast_client::{Client, Condition, KeyRange, RangeOptions, ReadError, Relation, Target};
+use holdfast_os::guarded_fs;
 use rustix::thread::{CapabilitySet, capabilities};
 
 use super::{launcher::Launcher, unit::Unit};
@@ -26,11 +27,17 @@ pub(super) async fn setup_problems(service: &ServiceSettings, launcher: &Launche
             .iter()
             .flatten()
             .next()
-            .filter(|name| !holdfast_os::is_program(name))
+            .filter(|name| holdfast_os::find_program(name).is_none())
     {
         problems.push(format!(
             "there is no program {program}; install it, or correct exec"
         ));
+    }
+    let program = service.exec.iter().flatten().next();
+    if let Some(file) = program.and_then(holdfast_os::find_program)
+        && let Err(refusal) = guarded_fs::check_trusted(&file)
+    {
+        problems.push(refusal.to_string());
     }
     match launcher.unit() {
         Some(guard) => {

@@ -38,8 +38,13 @@ fn exec_start(unit: &str) -> Arguments {
     Arguments::try_parse_from(start.split_whitespace()).unwrap()
 }
 
-fn example() -> Settings {
-    Settings::load(&folder().join("examples/kvagent.toml")).unwrap()
+/// Root would not load it from the checkout of another user.
+fn example(name: &str) -> Settings {
+    let file = folder().join("examples").join(name);
+    let text = std::fs::read_to_string(&file).unwrap();
+    let (settings, error) = Settings::from_text(&file, text).unwrap();
+    assert!(error.is_none(), "{error:?}");
+    settings
 }
 
 #[test]
@@ -53,7 +58,7 @@ fn unit_creates_the_default_folders() {
     assert_eq!(state, default_state());
     let writable = setting(&unit, "ReadWritePaths");
     assert_eq!(state, Path::new(&writable));
-    let example = example();
+    let example = example("kvagent.toml");
     assert_eq!(example.state, state);
     for path in example.sets.iter().flat_map(SetSettings::paths) {
         assert!(path.starts_with(&state), "{path:?} is not writable");
@@ -62,7 +67,7 @@ fn unit_creates_the_default_folders() {
 
 #[test]
 fn units_create_the_folders_of_the_examples() {
-    let socket = Settings::load(&folder().join("examples/socket.toml")).unwrap();
+    let socket = example("socket.toml");
     let runtime = Path::new("/run").join(setting(&unit("kvagent.service"), "RuntimeDirectory"));
     assert_eq!(socket.socket.unwrap().path.parent(), Some(&*runtime));
     let example = unit("exec-example.service");

@@ -40,7 +40,7 @@ impl TemplateReader {
         if let Some(text) = self.0.lock().0.get(&name) {
             return Ok(text.clone());
         }
-        let text = guarded_fs::read_to_string(path)?;
+        let text = guarded_fs::read_trusted(path)?;
         self.0.lock().0.insert(name, text.clone());
         Ok(text)
     }

@@ -124,6 +124,7 @@ impl Lock {
             ],
             group: ProgramPlan::group_at_terminal(),
             leaves_background: true,
+            is_from_settings: false,
         };
         let (now, left) = (BootTime::now(), lock.lease().remaining());
         // After a failover of the cluster, too little may be left to start.

@@ -10,9 +10,8 @@ use std::{
     time::Duration,
 };
 
-use holdfast_os::{ProcessGroup, RunError};
+use holdfast_os::{ProcessGroup, RunError, guarded_fs};
 use serde::Deserialize;
-use tokio::process::Command;
 
 /// The commands in one file.
 pub struct Commands {
@@ -67,20 +66,20 @@ impl Commands {
         // The environment of the node may contain its passphrase.
         let inherited = ["PATH", "HOME", "LANG"].into_iter();
         let inherited = inherited.filter_map(|name| Some((name, std::env::var_os(name)?)));
-        let mut command = Command::new(program);
+        let not_started = |error| {
+            CommandError(format!(
+                "could not start {program} of the {noun} {name}: {error}"
+            ))
+        };
+        let mut command = holdfast_os::command(program, arguments).map_err(not_started)?;
         command
-            .args(arguments)
             .env_clear()
             .envs(inherited)
             .env(variable.0, variable.1)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::inherit());
-        let group = ProcessGroup::spawn(&mut command).map_err(|error| {
-            CommandError(format!(
-                "could not start {program} of the {noun} {name}: {error}"
-            ))
-        })?;
+        let group = ProcessGroup::spawn(&mut command).map_err(not_started)?;
         let limit = Duration::from_secs(timeout_seconds);
         let finished = group.finish(input.as_bytes(), limit).await;
         let output = finished.map_err(|error| match error {
@@ -104,7 +103,13 @@ impl Commands {
 
     async fn all(&self) -> Result<BTreeMap<String, Definition>, CommandError> {
         let Self { folder, file, .. } = self;
-        let text = match tokio::fs::read_to_string(folder.join(file)).await {
+        let path = folder.join(file);
+        // A node without the file has no commands, whoever could create it.
+        let read = tokio::task::spawn_blocking(move || {
+            path.symlink_metadata()?;
+            guarded_fs::read_trusted(&path)
+        });
+        let text = match read.await.unwrap_or_else(|error| Err(error.into())) {
             Ok(text) => text,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
             Err(error) => return Err(CommandError(format!("could not read {file}: {error}"))),

@@ -5,7 +5,10 @@ use std::{
     fmt,
     fs::{File, Metadata},
     io,
-    os::{fd::AsFd, unix::fs::MetadataExt as _},
+    os::{
+        fd::AsFd,
+        unix::{ffi::OsStrExt as _, fs::MetadataExt as _},
+    },
     path::{Path, PathBuf},
 };
 
@@ -34,6 +37,17 @@ impl Inode {
         Self::new(refer(&self.file, name, flags)?, self.path.join(name))
     }
 
+    /// What a link contains.
+    pub(super) fn link_target(&self) -> io::Result<PathBuf> {
+        let target = fs::readlinkat(&self.file, c"", Vec::new())?;
+        Ok(OsStr::from_bytes(target.as_bytes()).into())
+    }
+
+    /// Only the kernel can follow links like `/proc/self/fd/0`.
+    pub(super) fn is_in_proc(&self) -> io::Result<bool> {
+        Ok(fs::fstatfs(&self.file)?.f_type == fs::PROC_SUPER_MAGIC)
+    }
+
     /// Who other than root can change it.
     pub(super) fn control(&self) -> Option<Control> {
         let meta = &self.meta;
@@ -55,7 +69,7 @@ impl Inode {
         self.meta.mode() & STICKY != 0
     }
 
-    fn mode_counts(&self) -> bool {
+    pub(super) fn mode_counts(&self) -> bool {
         self.meta.is_file() || (self.meta.is_dir() && !self.is_sticky() && !self.is_volume())
     }
 
@@ -76,6 +90,10 @@ pub(super) struct Control {
 }
 
 impl Control {
+    pub(super) fn writer(&self) -> String {
+        self.writer.to_string()
+    }
+
     pub(super) fn may_change(&self, inode: &Inode) -> bool {
         self.writer == Writer::User(inode.meta.uid())
             || (self.has(WRITE, &inode.meta) && inode.mode_counts())

@@ -1,3 +1,5 @@
+mod trust;
+
 use std::{
     os::{
         fd::AsRawFd as _,
@@ -48,8 +50,8 @@ impl Folders {
 }
 
 #[track_caller]
-fn assert_refused<T: std::fmt::Debug, E: std::fmt::Debug>(result: Result<T, E>) {
-    let error = format!("{:?}", result.unwrap_err());
+fn assert_refused<T: std::fmt::Debug>(result: io::Result<T>) {
+    let error = result.unwrap_err().to_string();
     assert!(error.contains("root does not"), "{error}");
 }
 

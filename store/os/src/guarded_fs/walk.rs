@@ -6,18 +6,12 @@ use std::{
     io,
     os::{
         fd::AsRawFd as _,
-        unix::{
-            ffi::OsStrExt as _,
-            fs::{MetadataExt as _, fchown},
-        },
+        unix::fs::{MetadataExt as _, fchown},
     },
     path::Path,
 };
 
-use rustix::{
-    fs::{self, OFlags},
-    io::Errno,
-};
+use rustix::{fs::OFlags, io::Errno};
 
 use super::{
     Access, Location, Writers,
@@ -60,8 +54,7 @@ pub(super) fn locate(named_by: Writers, path: &Path, access: Access) -> io::Resu
             return walk.end(path, &name, Some(next), access);
         } else if !follows {
             walk.enter(next, &rest);
-        } else if !walk.is_shared && fs::fstatfs(&next.file)?.f_type == fs::PROC_SUPER_MAGIC {
-            // Only the kernel can follow links like /proc/self/fd/0.
+        } else if !walk.is_shared && next.is_in_proc()? {
             if is_last {
                 return walk.end(path, &name, Some(next), access);
             }
@@ -75,8 +68,7 @@ pub(super) fn locate(named_by: Writers, path: &Path, access: Access) -> io::Resu
                 controls.into_iter().flatten(),
                 (!is_last).then_some(rest.len()),
             );
-            let target = fs::readlinkat(&next.file, c"", Vec::new())?;
-            rest.extend(names(OsStr::from_bytes(target.as_bytes()).as_ref()));
+            rest.extend(names(&next.link_target()?));
             // A link to `.` adds no name.
             walk.end_links(&rest);
         }
@@ -206,10 +198,10 @@ pub(super) fn keep_owner(new: &File, old: &Metadata) -> io::Result<()> {
 }
 
 /// The parts of a path, the first one last.
-fn names(path: &Path) -> Vec<OsString> {
+pub(super) fn names(path: &Path) -> Vec<OsString> {
     let names = path.iter().rev().filter(|name| *name != ".");
     names.map(OsStr::to_owned).collect()
 }
 
 /// As in the kernel.
-const MAX_LINKS: u32 = 40;
+pub(super) const MAX_LINKS: u32 = 40;

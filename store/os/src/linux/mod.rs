@@ -11,20 +11,15 @@ pub mod local_socket;
 pub mod modes;
 mod owner;
 mod process;
+mod program;
 mod reaper;
 mod signals;
 mod wrapped_command;
 
-use std::{
-    fs::File,
-    io,
-    os::unix::{fs::PermissionsExt as _, process::ExitStatusExt as _},
-    path::Path,
-    process::ExitStatus,
-};
+use std::{fs::File, io, os::unix::process::ExitStatusExt as _, path::Path, process::ExitStatus};
 
 pub use rustix::process::Signal;
-use tokio::{net::TcpStream, process::Command};
+use tokio::net::TcpStream;
 
 pub(crate) use self::group::Group;
 pub use self::{
@@ -35,6 +30,7 @@ pub use self::{
     forwarded_signals::{ForwardedSignals, is_stop_request},
     owner::{AccountId, is_administrator, is_private_to, is_trusted_user},
     process::{Process, Stat},
+    program::{command, find_program},
     reaper::run_main,
     signals::{ReloadSignal, StopSignals},
     wrapped_command::WrappedCommand,
@@ -63,20 +59,6 @@ pub fn inheritable_copy(file: &File) -> io::Result<File> {
     Ok(rustix::io::dup(file)?.into())
 }
 
-/// Whether a path, or a name in `PATH`, leads to a file that can be run.
-pub fn is_program(name: &str) -> bool {
-    let is_executable = |path: &Path| {
-        path.metadata()
-            .is_ok_and(|it| it.is_file() && it.permissions().mode() & 0o111 != 0)
-    };
-    let folders = std::env::var_os("PATH").unwrap_or_else(|| "/bin:/usr/bin".into());
-    if name.contains('/') {
-        is_executable(Path::new(name))
-    } else {
-        std::env::split_paths(&folders).any(|folder| is_executable(&folder.join(name)))
-    }
-}
-
 /// The absolute path without links.
 pub fn real_path(path: &Path) -> io::Result<std::path::PathBuf> {
     path.canonicalize()
@@ -85,13 +67,6 @@ pub fn real_path(path: &Path) -> io::Result<std::path::PathBuf> {
 /// The program and arguments that run a line of the shell.
 pub fn shell(line: &str) -> Vec<String> {
     ["/bin/sh", "-c", line].map(str::to_owned).into()
-}
-
-/// A command that passes these arguments unchanged.
-pub fn command(program: &str, arguments: &[String]) -> Command {
-    let mut command = Command::new(program);
-    command.args(arguments);
-    command
 }
 
 /// The number of the signal that ended a program.

@@ -87,15 +87,19 @@ pub fn inheritable_copy(file: &File) -> io::Result<File> {
     file.try_clone()
 }
 
-/// Whether a path, or a name in `PATH` or beside this program, leads to a file that can be run.
-pub fn is_program(name: &str) -> bool {
-    let is_file = |path: &Path| path.is_file() || path.with_added_extension("exe").is_file();
+/// The file that can be run at a path, or under a name in `PATH` or beside this program.
+pub fn find_program(name: impl AsRef<Path>) -> Option<PathBuf> {
+    let name = name.as_ref();
+    let file = |path: PathBuf| {
+        let with_extension = path.with_added_extension("exe");
+        [path, with_extension].into_iter().find(|it| it.is_file())
+    };
     let folders = std::env::var_os("PATH").unwrap_or_default();
     let own = std::env::current_exe().map(|it| it.with_file_name(""));
-    if name.contains(['/', '\\']) {
-        is_file(Path::new(name))
+    if name.to_string_lossy().contains(['/', '\\']) {
+        file(name.to_owned())
     } else {
-        (std::env::split_paths(&folders).chain(own)).any(|it| is_file(&it.join(name)))
+        (std::env::split_paths(&folders).chain(own)).find_map(|it| file(it.join(name)))
     }
 }
 
@@ -105,7 +109,7 @@ pub fn shell(line: &str) -> Vec<String> {
 }
 
 /// A command that passes these arguments unchanged. The line for a [`shell`] follows the quoting rules of `cmd.exe`.
-pub fn command(program: &str, arguments: &[String]) -> Command {
+pub fn command(program: &str, arguments: &[String]) -> io::Result<Command> {
     let mut command = Command::new(program);
     match arguments.split_last() {
         Some((line, options)) if program == SHELL[0] && options == &SHELL[1..] => {
@@ -113,7 +117,7 @@ pub fn command(program: &str, arguments: &[String]) -> Command {
         }
         _ => command.args(arguments),
     };
-    command
+    Ok(command)
 }
 
 /// Runs the `main` function of a program with a stack as large as on Linux. The first thread has only 1 or 2 MiB.

@@ -17,6 +17,7 @@ async fn packages_install_run_upgrade_and_uninstall_on_a_new_system() {
         AGENT_RUNS_WITH_THE_EXAMPLE_SETTINGS,
         MAINTENANCE_AS_ROOT_KEEPS_THE_OWNER,
         UPGRADE_RESTARTS_AND_KEEPS_DATA_AND_SETTINGS,
+        UPGRADE_LEAVES_AN_AGENT_THAT_WOULD_NOT_START,
         REMOVAL_STOPS_AND_KEEPS_DATA,
         RESTORED_NODE_RUNS,
         JOINED_NODE_RUNS_WITH_A_CREDENTIAL,
@@ -120,6 +121,28 @@ pub(super) const UPGRADE_RESTARTS_AND_KEEPS_DATA_AND_SETTINGS: &str = r#"
     fails systemctl is-active holdfast-console
     test "$(pid_of kvagent)" != "$agent"
     eventually kvctl get motd/text | grep hello
+"#;
+
+const UPGRADE_LEAVES_AN_AGENT_THAT_WOULD_NOT_START: &str = r#"
+    mkdir -p /etc/holdfast/apps
+    printf '%s\n' 'context = "../context.toml"' 'state = "/var/lib/kvagent/apps/notes"' >/etc/holdfast/apps/notes.toml
+    systemctl start kvagent@notes
+    for pair in kvagent:kvagent.toml kvagent@notes:apps/notes.toml; do
+        unit=${pair%:*} file=/etc/holdfast/${pair#*:}
+        agent=$(pid_of $unit) node=$(pid_of holdfast)
+        chmod o+w $file
+        apt reinstall -y ./holdfast_*-2_*.deb >said 2>&1
+        grep -A 2 "$unit.service keeps running" said | grep "root does not use $file"
+        test "$(grep -c 'keeps running' said)" = 1
+        test "$(pid_of $unit)" = "$agent"
+        test "$(pid_of holdfast)" != "$node"
+        chmod o-w $file
+        apt reinstall -y ./holdfast_*-2_*.deb
+        test "$(pid_of $unit)" != "$agent"
+        systemctl is-active $unit
+    done
+    systemctl stop kvagent@notes
+    rm -r /etc/holdfast/apps
 "#;
 
 const REMOVAL_STOPS_AND_KEEPS_DATA: &str = r#"

@@ -16,7 +16,7 @@ pub(super) async fn run(
     context: &HookContext,
     limit: Duration,
 ) -> Result<(), HookError> {
-    let (program, mut command) = command(exec, context);
+    let (program, mut command) = command(exec, context)?;
     wait(program, spawn(program, &mut command)?, &[], limit)
         .await
         .map(drop)
@@ -28,7 +28,7 @@ pub(super) async fn run_quietly(
     context: &HookContext,
     limit: Duration,
 ) -> Result<(), (HookError, String)> {
-    let (program, mut command) = command(exec, context);
+    let (program, mut command) = command(exec, context).map_err(|error| (error, String::new()))?;
     let failed = |source| {
         let program = program.to_owned();
         (HookError::Start { program, source }, String::new())
@@ -59,9 +59,9 @@ pub(super) async fn run_quietly(
 }
 
 /// Also returns its name for messages.
-fn command<'a>(exec: &'a [String], context: &HookContext) -> (&'a str, Command) {
+fn command<'a>(exec: &'a [String], context: &HookContext) -> Result<(&'a str, Command), HookError> {
     let (program, arguments) = exec.split_first().expect("the settings were checked");
-    let mut command = holdfast_os::command(program, arguments);
+    let mut command = prepare(program, arguments)?;
     command.envs(context.variables.clone()).stdin(Stdio::null());
     if let Some(folder) = &context.folder {
         command.env("HOLDFAST_FOLDER", folder);
@@ -70,14 +70,19 @@ fn command<'a>(exec: &'a [String], context: &HookContext) -> (&'a str, Command) 
     let is_shell_line = arguments
         .last()
         .is_some_and(|line| holdfast_os::shell(line) == exec);
-    (
-        if is_shell_line {
-            "the command"
-        } else {
-            program
-        },
-        command,
-    )
+    let name = if is_shell_line {
+        "the command"
+    } else {
+        program
+    };
+    Ok((name, command))
+}
+
+pub(crate) fn prepare(program: &str, arguments: &[String]) -> Result<Command, HookError> {
+    holdfast_os::command(program, arguments).map_err(|source| HookError::Start {
+        program: program.to_owned(),
+        source,
+    })
 }
 
 pub(crate) fn spawn(program: &str, command: &mut Command) -> Result<ProcessGroup, HookError> {
