@@ -34,6 +34,8 @@ async fn mark_when_member(context: &NodeContext, dir: &NodeDir) {
     while context.read(|state| state.member(context.id).is_none()) {
         changes.next().await;
     }
+    context.trust.follow(&context.replica.store().view());
+    context.trust.set_joining(false);
     if let Err(error) = dir.mark_started() {
         tracing::warn!(%error, "could not record that the node was ready");
     }

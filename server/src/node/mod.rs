@@ -302,6 +302,7 @@ impl Node {
             .store(survey.is_alone && !is_only_voter, Ordering::Relaxed);
         // Before the first connection, so that members are recognised by their keys.
         context.trust.follow(&context.replica.store().view());
+        context.trust.set_joining(dir.is_first_start());
         let (local, locals) = mpsc::channel(MAX_PENDING_LOCAL_CONNECTIONS);
         let connections = connection::all(listener, &tls, context.greeter(), locals);
         let serving = Serving::begin(&context, connections);

@@ -1,5 +1,6 @@
 //! `kvd run` with a list of members. The founding itself is tested with embedded replicas.
 
+mod clock;
 mod keys;
 
 use std::{

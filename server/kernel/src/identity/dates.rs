@@ -35,7 +35,7 @@ pub(crate) fn signed_at(certificate: &CertificateDer<'_>) -> SystemTime {
 /// A date in the future, or before Holdfast existed, only shows that a clock is or was wrong. The dates of a client are judged
 /// after its handshake, so that it can renew.
 pub(super) fn verification_time(certificate: &CertificateDer<'_>, now: UnixTime) -> UnixTime {
-    let Some((start, end)) = validity(certificate) else {
+    let Some((_, end)) = validity(certificate) else {
         return now;
     };
     let seconds = now.as_secs().cast_signed();
@@ -47,6 +47,15 @@ pub(super) fn verification_time(certificate: &CertificateDer<'_>, now: UnixTime)
     if seconds > end && !is_client() && !is_misdated() {
         return now;
     }
+    nearest_valid_time(certificate, now)
+}
+
+/// The time at which to verify a certificate whose dates do not count.
+pub(super) fn nearest_valid_time(certificate: &CertificateDer<'_>, now: UnixTime) -> UnixTime {
+    let Some((start, end)) = validity(certificate) else {
+        return now;
+    };
+    let seconds = now.as_secs().cast_signed();
     let nearest = seconds.max(start).min(end).max(0).cast_unsigned();
     UnixTime::since_unix_epoch(Duration::from_secs(nearest))
 }

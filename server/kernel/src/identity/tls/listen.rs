@@ -26,7 +26,7 @@ use super::{
     turns::{Queues, RenewsLeases},
 };
 use crate::{
-    identity::{Identity, dates::verification_time, public_key_of},
+    identity::{Identity, public_key_of},
     listed::greeting::Greeter,
 };
 
@@ -238,7 +238,7 @@ fn verified_peer(
     };
     let identity = Identity::from_certificate(certificate).map_err(|error| denied(error.into()))?;
     let by = trust
-        .source(certificate, others, verification_time(certificate, now))
+        .source(certificate, others, trust.time_for(certificate, now))
         .map_err(|error| denied(error.into()))?;
     let public_key = public_key_of(certificate).map_err(|error| denied(error.into()))?;
     Ok(Peer(

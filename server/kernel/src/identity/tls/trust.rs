@@ -3,13 +3,19 @@
 //! The key of a member never changes, and the replicated state stores it. Nodes recognise each other by that key,
 //! whichever CA signed the certificate, so they stay connected during a rotation of the CA, and a node that was down
 //! meanwhile is accepted when it returns. Clients, and nodes that this node does not know yet, need a certificate of a
-//! trusted CA.
+//! trusted CA. A node that is still joining knows no keys and has no confirmed clock, so it ignores the dates of other nodes.
 //!
 //! Invariants: (1) A certificate of a retired CA gives no access. It is still recognised, so that its holder can be
 //! told why. (2) Connections that were opened with it are closed when the CA is retired: see
 //! [`PeerStream`](super::PeerStream).
 
-use std::{collections::HashMap, sync::Arc};
+use std::{
+    collections::HashMap,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
@@ -28,7 +34,11 @@ use rustls_pki_types::{CertificateDer, UnixTime};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::{Peer, provider, signature, verify::verify_chain};
-use crate::identity::{CaPin, Identity, dates::verification_time, is_same_ca};
+use crate::identity::{
+    CaPin, Identity,
+    dates::{nearest_valid_time, verification_time},
+    is_same_ca,
+};
 
 /// Why the certificate at the other end of a connection is trusted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,6 +71,7 @@ pub struct Trust {
     /// The CA certificate in the node's folder.
     own: ArcSwap<CertificateDer<'static>>,
     view: ArcSwap<View>,
+    is_joining: AtomicBool,
 }
 
 /// What is trusted as of one state.
@@ -91,7 +102,22 @@ impl Trust {
             cluster: cluster.to_owned(),
             own: ArcSwap::from_pointee(own),
             view: ArcSwap::from_pointee(view),
+            is_joining: AtomicBool::new(false),
         })
+    }
+
+    /// Says whether the node has yet to receive the members of its cluster.
+    pub fn set_joining(&self, is_joining: bool) {
+        self.is_joining.store(is_joining, Ordering::Relaxed);
+    }
+
+    /// The time at which to verify the certificate of a peer.
+    pub(super) fn time_for(&self, certificate: &CertificateDer<'_>, now: UnixTime) -> UnixTime {
+        if self.is_joining.load(Ordering::Relaxed) {
+            nearest_valid_time(certificate, now)
+        } else {
+            verification_time(certificate, now)
+        }
     }
 
     /// Adopts the CAs and members of the replicated state.
@@ -191,7 +217,8 @@ impl Trust {
         {
             return Ok(());
         }
-        verify_chain(end_entity, intermediates, &view.roots, now)
+        let time = self.time_for(end_entity, now);
+        verify_chain(end_entity, intermediates, &view.roots, time)
     }
 
     /// The CA in the node's folder was replaced, or signed again.
@@ -333,7 +360,7 @@ impl ClientCertVerifier for ClientVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let time = verification_time(end_entity, now);
+        let time = self.0.time_for(end_entity, now);
         self.0.source(end_entity, intermediates, time)?;
         Ok(ClientCertVerified::assertion())
     }

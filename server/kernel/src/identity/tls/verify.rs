@@ -1,5 +1,5 @@
 //! Verification of a server's certificate: a peer must be the expected node, and a joining node must reach a cluster
-//! whose CA matches the pin in its token.
+//! whose CA matches the pin in its token. A joining node ignores dates, because nobody has confirmed its clock.
 
 use std::{
     fmt,
@@ -23,7 +23,10 @@ use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::{Trust, provider, signature};
-use crate::identity::{CaPin, Identity, dates::verification_time};
+use crate::identity::{
+    CaPin, Identity,
+    dates::{nearest_valid_time, verification_time},
+};
 
 /// Decides whether a server is the expected one.
 pub trait Check: fmt::Debug + Send + Sync {
@@ -184,7 +187,7 @@ impl Check for DerivedCluster {
             }
             let mut roots = RootCertStore::empty();
             roots.add(certificate.clone().into_owned())?;
-            verify_chain(end_entity, &[], &roots, now)?;
+            verify_chain(end_entity, &[], &roots, nearest_valid_time(end_entity, now))?;
             *self.found.lock() = Some((cluster, CaPin::of(public_key)));
             return Ok(());
         }
@@ -233,7 +236,7 @@ impl Check for PinnedAuthority {
         };
         let mut roots = RootCertStore::empty();
         roots.add(authority.clone().into_owned())?;
-        verify_chain(end_entity, &[], &roots, now)?;
+        verify_chain(end_entity, &[], &roots, nearest_valid_time(end_entity, now))?;
         match identity(end_entity)? {
             Identity::Node { cluster, .. } if cluster == self.cluster => {
                 *self.found.lock() = Some(authority.clone().into_owned());
