@@ -32,6 +32,7 @@ pub mod node_key;
 pub mod recovery;
 pub mod rewrap;
 pub mod share;
+pub mod spelling;
 pub mod stream;
 pub mod transit;
 

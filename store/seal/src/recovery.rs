@@ -18,6 +18,7 @@ use crate::epoch::{Check, Epoch, EpochError, EpochKey, Lineage, Recipient};
 use crate::hybrid::{KeyPair, PublicKey};
 use crate::secret::SymmetricKey;
 use crate::share::{Share, ShareTextError};
+use crate::spelling;
 
 /// Most shares of a key.
 pub const MAX_SHARES: u8 = 16;
@@ -183,9 +184,9 @@ impl RecoveryKey {
         (key, shares)
     }
 
-    /// Derives the key from a random text, without the white space around it. The error says what is wrong with the text.
+    /// Derives the key from a random text, [trimmed](spelling::trimmed). The error says what is wrong with the text.
     pub fn of_secret(secret: &str) -> Result<Self, &'static str> {
-        let secret = secret.trim_start_matches('\u{feff}').trim();
+        let secret = spelling::trimmed(secret);
         if secret.chars().count() < 32 {
             return Err("has fewer than 32 characters");
         }

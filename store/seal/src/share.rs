@@ -189,6 +189,8 @@ pub const PRINTED_HEADING: &str = "Holdfast recovery share ";
 /// Divides a file into the texts for [`crate::RecoveryKey::of_texts`]. It has one share in any layout, one share per line,
 /// printed shares, or a recovery secret. Lines that begin with `#` are comments.
 pub fn entries(file: &[u8]) -> Vec<&str> {
+    let mark = crate::spelling::BYTE_ORDER_MARK.as_bytes();
+    let file = file.strip_prefix(mark).unwrap_or(file);
     // The parser rejects the empty text.
     let as_text = |entry| str::from_utf8(entry).unwrap_or_default();
     if Share::parse(as_text(file)).is_ok() {

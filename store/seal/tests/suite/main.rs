@@ -11,4 +11,5 @@ mod epochs;
 mod node_keys;
 mod parsers;
 mod shares;
+mod spellings;
 mod streams;
