@@ -244,8 +244,8 @@ impl Embedded {
     /// secret of [`Embedded::cluster`], and is never stored. **Whoever has it and a backup or a replica's folder can read every
     /// secret.**
     ///
-    /// If the cluster has another verified recovery key, that key stays until you call [`Embedded::replace_recovery_key`]. A
-    /// warning and a finding report the difference.
+    /// If the cluster has another verified recovery key, that key stays until you call [`Embedded::replace_recovery_key`]. This
+    /// secret then opens no new backup, which the critical finding `recovery-secret-differs` reports.
     ///
     /// [`Node::client`] also gets the role `revealer`, which lets it read secrets. The role is granted only once, so an
     /// administrator can take it back.

@@ -4206,12 +4206,15 @@ pub struct NodeReport {
     /// listed addresses at which the cluster has no member
     #[prost(string, repeated, tag = "39")]
     pub not_joined: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// of an embedded or listed replica: why the keys in its folder lack protection
+    /// why the keys in its folder lack protection
     #[prost(string, tag = "40")]
     pub unprotected: ::prost::alloc::string::String,
     /// its last verification of each audit log
     #[prost(message, repeated, tag = "41")]
     pub audit_verdicts: ::prost::alloc::vec::Vec<AuditVerdict>,
+    /// the recovery secret of its start does not open the new backups
+    #[prost(bool, tag = "42")]
+    pub has_other_recovery_key: bool,
 }
 /// The result of verifying the audit log of a member.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

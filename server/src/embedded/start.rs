@@ -73,11 +73,14 @@ impl Embedded {
             }
             protection::begin(node).await;
             let program = &context.program;
-            program
-                .overruled
-                .get_or_init(|| self.overruled_by(node.dir().configuration()));
-            for ignored in context.read(|state| program.ignored_arguments(state)) {
+            let overruled = || self.overruled_by(node.dir().configuration());
+            for ignored in program.overruled.get_or_init(overruled) {
                 tracing::warn!("{ignored}");
+            }
+            if context.read(|state| program.has_other_recovery_key(state)) {
+                tracing::warn!(
+                    "the given recovery secret does not open the cluster's new backups; see the finding `recovery-secret-differs`"
+                );
             }
             Ok(())
         })

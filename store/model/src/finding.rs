@@ -92,6 +92,7 @@ pub const IDS: &[&str] = &[
     "member-unlisted",
     "argument-ignored",
     "secret-differs",
+    "recovery-secret-differs",
     "ca-key-missing",
     "folder-unprotected",
     "operator-key-exposed",

@@ -48,18 +48,10 @@ impl Program {
         }
     }
 
-    /// Describes the arguments that have no effect.
-    pub fn ignored_arguments(&self, state: &State) -> Vec<String> {
-        let mut ignored = self.overruled.get().cloned().unwrap_or_default();
-        if let (Some(given), Some(kept)) = (&*self.recovery_key.lock(), state.recovery())
-            && kept.public_key != *given
-        {
-            ignored.push(self.advise(OTHER_RECOVERY_KEY));
-        }
-        ignored
+    /// Whether the program has a recovery secret that does not open the cluster's new backups.
+    pub fn has_other_recovery_key(&self, state: &State) -> bool {
+        let given = self.recovery_key.lock();
+        let keys = given.as_ref().zip(state.recovery());
+        keys.is_some_and(|(given, kept)| kept.public_key != *given)
     }
 }
-
-const OTHER_RECOVERY_KEY: &str = "the cluster keeps another recovery key, so the given recovery secret does not open its \
-    backups; start with the secret of that key, or without one if it has shares. If that secret is lost or has leaked, replace the \
-    recovery key with `kvctl keyring init-recovery --replace --secret-file FILE` (a program calls `Embedded::replace_recovery_key`)";

@@ -1,6 +1,6 @@
 //! Findings about members whose process keeps failing, exists twice, or does not match its settings. One node that has seen it is enough.
 
-use holdfast_model::finding::Severity::Warning;
+use holdfast_model::finding::Severity::{Critical, Warning};
 use holdfast_proto::v1;
 
 use super::{
@@ -17,6 +17,9 @@ pub(super) fn findings(status: &v1::StatusResponse) -> Vec<Finding> {
             findings.extend(ignored(&member.name, report));
             findings.extend(unprotected(&member.name, report));
             findings.extend(other_secret(&member.name, report));
+            if report.has_other_recovery_key {
+                findings.push(other_recovery_secret(&member.name));
+            }
         }
         if reports().any(|report| report.unlisted.contains(&member.id)) {
             findings.push(unlisted(member));
@@ -35,6 +38,22 @@ fn ignored(name: &str, report: &v1::NodeReport) -> Option<Finding> {
     let solution = on(name, "correct the arguments of its start");
     let finding = Finding::new("argument-ignored", Warning, name, description, solution);
     (!report.ignored_arguments.is_empty()).then_some(finding)
+}
+
+/// Critical, because otherwise the operator learns of it at the restore.
+fn other_recovery_secret(name: &str) -> Finding {
+    Finding::new(
+        "recovery-secret-differs",
+        Critical,
+        name,
+        format!(
+            "{name}: its recovery secret does not open the new backups, because the cluster has another recovery key; start it \
+             with the secret of that key, or without one if that key has shares. If that secret is lost or has leaked, replace \
+             the recovery key"
+        ),
+        "kvctl keyring init-recovery --replace --secret-file FILE # to replace the key (a program calls \
+         `Embedded::replace_recovery_key`)",
+    )
 }
 
 fn unprotected(name: &str, report: &v1::NodeReport) -> Option<Finding> {

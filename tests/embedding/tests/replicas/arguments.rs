@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use holdfast_server::client::{NewRecovery, Role};
+use holdfast_server::client::{NewRecovery, Role, admin::Severity};
 
 use crate::site::{
     OTHER_SECRET, RECOVERY_SECRET, SECRET, Site, TIMEOUT, findings, in_time, start, until,
@@ -22,18 +22,12 @@ async fn ignored_arguments_are_findings_and_a_call_replaces_the_recovery_key() {
 
     let replica = site.replica(0).recovery_secret(OTHER_SECRET);
     let node = start(replica.clone().name("other")).await;
-    let ignored = findings(&node, "argument-ignored").await;
-    for argument in ["recovery secret", "`name`"] {
-        assert!(ignored.contains(argument), "{ignored}");
-    }
+    assert!(findings(&node, "argument-ignored").await.contains("`name`"));
+    assert_ne!(findings(&node, "recovery-secret-differs").await, "");
     let replace = || in_time(replica.replace_recovery_key(&node));
     let (one, other) = tokio::join!(replace(), replace());
     one.and(other).unwrap();
-    assert!(
-        !findings(&node, "argument-ignored")
-            .await
-            .contains("recovery")
-    );
+    assert_eq!(findings(&node, "recovery-secret-differs").await, "");
 
     let made = node.client().backups().create(None).await.unwrap();
     let backup = node.dir().backups().join(made.backup.name);
@@ -41,6 +35,26 @@ async fn ignored_arguments_are_findings_and_a_call_replaces_the_recovery_key() {
     let with = |secret| elsewhere.replica(0).recovery_secret(secret);
     assert!(with(RECOVERY_SECRET).restore(&backup).await.is_err());
     with(OTHER_SECRET).restore(&backup).await.unwrap();
+}
+
+#[tokio::test]
+async fn every_replica_reports_the_wrong_recovery_secret_of_one_as_critical() {
+    let site = Site::new(2);
+    let run = |index, secret| start(site.replica(index).recovery_secret(secret));
+    let (first, second) = tokio::join!(run(0, RECOVERY_SECRET), run(1, RECOVERY_SECRET));
+    second.shutdown().await;
+    let second = run(1, OTHER_SECRET).await;
+    for node in [&first, &second] {
+        let cluster = node.client().cluster();
+        until("the finding", async || {
+            let mut all = cluster.health().await.unwrap().findings;
+            all.retain(|it| it.id == "recovery-secret-differs");
+            let found = all.iter().map(|it| (it.subject.as_str(), it.severity));
+            found.eq([(second.name().as_str(), Severity::Critical)])
+        })
+        .await;
+        assert_eq!(findings(node, "argument-ignored").await, "");
+    }
 }
 
 #[tokio::test]
@@ -72,9 +86,9 @@ async fn a_start_does_not_undo_the_replacement_of_a_leaked_recovery_secret() {
     let node = start(replica).await;
     assert_eq!(stored(&node).set, other.set);
     assert!(
-        findings(&node, "argument-ignored")
+        findings(&node, "recovery-secret-differs")
             .await
-            .contains("recovery secret")
+            .contains("does not open the new backups")
     );
 }
 
