@@ -9,6 +9,7 @@ mod protection;
 mod repair;
 mod secrets;
 mod start;
+mod unlock;
 mod waiting;
 
 use std::{
@@ -18,13 +19,12 @@ use std::{
 };
 
 use holdfast_kernel::{
-    dir::{DirError, KeyUnlock, Maker, NodeDir, rebuild_configuration},
+    dir::{CONFIGURATION, DirError, Maker, NodeDir, rebuild_configuration},
     identity::JoinToken,
     listed::{ReplicaList, default_name},
 };
 use holdfast_os::net::look_up;
 use holdfast_proto::NodeName;
-use holdfast_seal::{RecoveryKey, SecretBytes};
 use zeroize::Zeroizing;
 
 pub use self::error::{BootstrapError, EmbeddedError};
@@ -71,6 +71,7 @@ pub struct Embedded {
     advertise: Option<String>,
     etcd: Option<String>,
     passphrase: Option<Zeroizing<String>>,
+    previous_passphrase: Option<Zeroizing<String>>,
     /// Of systemd. Only `kvd` has one.
     pub(crate) credential: Option<Zeroizing<Vec<u8>>>,
     recovery_secret: Option<Zeroizing<String>>,
@@ -113,6 +114,7 @@ impl Embedded {
             advertise: None,
             etcd: None,
             passphrase: None,
+            previous_passphrase: None,
             credential: None,
             recovery_secret: None,
             origin: Origin::None,
@@ -174,29 +176,11 @@ impl Embedded {
         self
     }
 
-    /// Encrypts the replica's keys on disk with a passphrase, which every later start needs. The passphrase cannot be changed.
-    ///
-    /// Most programs need none, because the secrets of [`Embedded::cluster`] and [`Embedded::recovery_secret`] encrypt the
-    /// keys. A passphrase takes their place, also in an existing folder. Use one if these secrets are on the replica's disk.
-    ///
-    /// # Examples
-    ///
-    /// ```no_run
-    /// use holdfast_server::Embedded;
-    ///
-    /// # fn example() -> Result<(), std::env::VarError> {
-    /// let replica = Embedded::new("store").passphrase(std::env::var("PASSPHRASE")?);
-    /// # Ok(()) }
-    /// ```
-    pub fn passphrase(mut self, passphrase: impl Into<String>) -> Self {
-        self.passphrase = Some(Zeroizing::new(passphrase.into()));
-        self
-    }
-
     /// Makes the replica a member of the cluster at these addresses.
     ///
-    /// Give every replica the same secret of at least 32 random characters, and the same addresses, in any order. A final
-    /// newline is not part of the secret. The list has at most 15 addresses, and includes that of this replica.
+    /// Give every replica the same secret of at least 32 random characters, and the same addresses, in any order. A byte
+    /// order mark and white space at its ends are not part of the secret. The list has at most 15 addresses, and includes that
+    /// of this replica.
     ///
     /// The lowest address founds the cluster, and only when every listed replica proves the secret, has the same list, and has
     /// neither a cluster nor a begun join. [`Node::is_new_cluster`] tells whether that has happened.
@@ -294,7 +278,7 @@ impl Embedded {
     /// After an error, nothing is left running.
     ///
     /// * [`EmbeddedError::Bootstrap`], [`EmbeddedError::RecoverySecret`], [`EmbeddedError::EmptyPassphrase`],
-    ///   [`EmbeddedError::Name`] or [`EmbeddedError::Token`] if an argument cannot be used.
+    ///   [`EmbeddedError::NoNewPassphrase`], [`EmbeddedError::Name`] or [`EmbeddedError::Token`] if an argument cannot be used.
     /// * [`EmbeddedError::Missing`] if the folder has no replica, and you have named no cluster.
     /// * [`EmbeddedError::Dir`] if the folder is in use, has other content, or is that of a fenced replica.
     /// * [`EmbeddedError::Copy`] if the folder is a copy from another cluster.
@@ -398,23 +382,12 @@ impl Embedded {
     }
 
     fn list(&self) -> Result<Option<ReplicaList>, BootstrapError> {
-        match &self.origin {
-            Origin::Listed(shared) => shared.list(self.own_address()).map(Some),
-            _ => Ok(None),
-        }
-    }
-
-    fn recovery_key(&self) -> Result<Option<RecoveryKey>, EmbeddedError> {
-        let Some(secret) = &self.recovery_secret else {
+        let Origin::Listed(shared) = &self.origin else {
             return Ok(None);
         };
-        if matches!(&self.origin, Origin::Listed(shared) if shared.secret.trim() == secret.trim()) {
-            return Err(EmbeddedError::RecoverySecret(
-                "is also the cluster's secret",
-            ));
-        }
-        let key = RecoveryKey::of_secret(secret);
-        key.map(Some).map_err(EmbeddedError::RecoverySecret)
+        let has_replica = self.dir.join(CONFIGURATION).is_file();
+        shared.check_secret(has_replica)?;
+        shared.list(self.own_address()).map(Some)
     }
 
     fn node_name(&self) -> Result<NodeName, EmbeddedError> {
@@ -424,29 +397,6 @@ impl Embedded {
         });
         name.parse()
             .map_err(|source| EmbeddedError::Name { name, source })
-    }
-
-    fn unlock(&self) -> Result<KeyUnlock, EmbeddedError> {
-        if self.passphrase.as_ref().is_some_and(|it| it.is_empty()) {
-            return Err(EmbeddedError::EmptyPassphrase);
-        }
-        let cluster_secret = match &self.origin {
-            Origin::Listed(shared) => Some(shared.secret.as_str()),
-            _ => None,
-        };
-        let copy = |bytes: &[u8]| SecretBytes::new(bytes.to_vec());
-        Ok(KeyUnlock {
-            passphrase: self.passphrase.as_ref().map(|it| copy(it.as_bytes())),
-            credential: self.credential.as_ref().map(|it| copy(it)),
-            ..KeyUnlock::of_secrets(cluster_secret, self.recovery_key()?)
-        })
-    }
-
-    /// Encrypts the keys of a folder that was just created, because its first start may fail or never come.
-    fn protect_new(&self, mut dir: NodeDir) -> Result<NodeDir, EmbeddedError> {
-        dir.unlock_with(self.unlock()?);
-        dir.protect_keys()?;
-        Ok(dir)
     }
 
     fn init_options(&self) -> Result<InitOptions, EmbeddedError> {

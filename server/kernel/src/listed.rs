@@ -10,8 +10,9 @@ pub(crate) mod unlisted;
 use std::net::SocketAddr;
 
 use futures::future::join_all;
-use holdfast_core::TokenDigest;
+use holdfast_core::{State, TokenDigest};
 use holdfast_os::net;
+use holdfast_seal::spelling;
 
 use crate::{
     dir::{DirError, NodeDir, starts::Site},
@@ -21,10 +22,14 @@ use crate::{
 /// The settings that all replicas share, and the place of this one.
 #[derive(Clone)]
 pub struct ReplicaList {
-    /// Of the secret as it was given. This replica proves that one.
+    /// Of the secret itself, without the characters around it.
     secret: [u8; 32],
-    /// What it accepts: the secret without a final newline, and then with one.
-    spellings: [[u8; 32]; 4],
+    /// Of the text as it was given. A replica of 0.3.0 may accept no other.
+    given: [u8; 32],
+    /// Of that text without its final line breaks, by which 0.3.0 recognises the secret.
+    line: [u8; 32],
+    /// What this replica accepts, `secret` first.
+    spellings: Vec<[u8; 32]>,
     /// The first address founds the cluster.
     pub addresses: Vec<String>,
     /// The address of this replica.
@@ -33,11 +38,14 @@ pub struct ReplicaList {
 
 impl ReplicaList {
     pub fn new(secret: &str, addresses: Vec<String>, own: String) -> Self {
-        let key = |text: &str| blake3::derive_key("holdfast 1 bootstrap secret", text.as_bytes());
-        let line = without_final_newline(secret);
+        let key = |text: &[u8]| blake3::derive_key("holdfast 1 bootstrap secret", text);
+        let given = secret.as_bytes();
+        let spellings = spelling::all(given);
         Self {
-            secret: key(secret),
-            spellings: [line, &format!("{line}\n"), &format!("{line}\r\n"), secret].map(key),
+            secret: key(spelling::trimmed_bytes(given)),
+            given: key(given),
+            line: key(spelling::without_line_breaks(given)),
+            spellings: spellings.iter().map(|it| key(it.expose())).collect(),
             addresses,
             own,
         }
@@ -72,28 +80,38 @@ impl ReplicaList {
             &cluster.id,
             ca_pin,
             endpoints,
-            token_secret(&self.secret, &self.own),
+            token_secret(&self.spellings[cluster.spelling], &self.own),
         )
     }
 
-    /// The digests of the tokens of an address, first that of this replica's spelling. None if it is not listed.
+    /// The digests of the tokens of an address, first that of the secret itself. None if it is not listed.
     pub(crate) fn token_digests(&self, address: &str) -> Vec<TokenDigest> {
         let is_listed = self.addresses.iter().any(|listed| listed == address);
-        let keys = [&self.secret].into_iter().chain(&self.spellings);
+        let keys = self.spellings.iter();
         keys.filter(|_| is_listed)
             .map(|key| TokenDigest::of(&token_secret(key, address)))
             .collect()
     }
 
-    /// Recognises the secret, and opens nothing.
-    pub(crate) fn secret_digest(&self) -> [u8; 32] {
-        blake3::derive_key("holdfast 1 site", &self.spellings[0])
+    /// Whether the secret admits no replica, in whichever spelling it was barred.
+    pub(crate) fn is_barred(&self, state: &State) -> bool {
+        self.secret_digests().any(|it| state.is_secret_barred(&it))
+    }
+
+    /// The digests of all spellings of the secret.
+    pub(crate) fn secret_digests(&self) -> impl Iterator<Item = [u8; 32]> {
+        self.spellings.iter().map(secret_digest)
+    }
+
+    /// The digests that bar the secret on the nodes of every release.
+    pub(crate) fn barring_digests(&self) -> [[u8; 32]; 2] {
+        [&self.secret, &self.line].map(secret_digest)
     }
 
     /// What a folder remembers of these settings.
     pub fn site(&self) -> Site {
         Site {
-            secret_digest: hex::encode(self.secret_digest()),
+            secret_digest: hex::encode(secret_digest(&self.secret)),
             addresses: self.addresses.clone(),
         }
     }
@@ -110,7 +128,7 @@ impl ReplicaList {
         }
         let (has_secret, earlier) = match dir.starts()?.site {
             Some(site) => (
-                site.secret_digest == self.site().secret_digest,
+                (self.secret_digests()).any(|it| hex::encode(it) == site.secret_digest),
                 site.addresses,
             ),
             // The id shows the secret, unless the cluster has got another CA or has had no secret.
@@ -130,9 +148,9 @@ impl ReplicaList {
     }
 }
 
-/// The cluster secret itself. The text of a file may have a newline after it.
-pub(crate) fn without_final_newline(secret: &str) -> &str {
-    secret.trim_end_matches(['\r', '\n'])
+/// Recognises a secret, and opens nothing.
+fn secret_digest(key: &[u8; 32]) -> [u8; 32] {
+    blake3::derive_key("holdfast 1 site", key)
 }
 
 /// Whether two lists have an address in common, in whichever spelling.

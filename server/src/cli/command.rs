@@ -155,6 +155,10 @@ struct RunArguments {
     /// or a prompt
     #[arg(long, value_name = "N")]
     passphrase_fd: Option<u32>,
+    /// Change the passphrase: read the previous one from this file descriptor instead of
+    /// $HOLDFAST_PREVIOUS_PASSPHRASE
+    #[arg(long, value_name = "N")]
+    previous_passphrase_fd: Option<u32>,
     /// Worker threads; more than the default help only if cores are idle [default: half the cores]
     #[arg(long, value_name = "N", env = "HOLDFAST_WORKER_THREADS")]
     worker_threads: Option<std::num::NonZeroUsize>,
@@ -274,6 +278,7 @@ impl RunArguments {
             etcd: self.etcd_listen,
             etcd_plaintext: self.etcd_plaintext,
             passphrase_fd: self.passphrase_fd,
+            previous_passphrase_fd: self.previous_passphrase_fd,
             worker_threads: self.worker_threads.map(usize::from),
             log: self.log,
             log_format: self.log_format,

@@ -35,6 +35,8 @@ pub(crate) struct RunOptions {
     pub etcd_plaintext: bool,
     /// The file descriptor from which the passphrase of the node key is read.
     pub passphrase_fd: Option<u32>,
+    /// The same for the passphrase that it replaces.
+    pub previous_passphrase_fd: Option<u32>,
     /// The number of worker threads, which overrides `node.toml`.
     pub worker_threads: Option<usize>,
     /// The level of the node's log.
@@ -78,7 +80,10 @@ pub(crate) fn run(options: &RunOptions) -> Result<(), RunError> {
     let mut owner = AsOwner::of(&options.dir)?;
     let mut dir = NodeDir::open(owner.path())?;
     configure(&mut dir, options)?;
-    let ask = || KeyUnlock::default().ask_for(&dir, options.passphrase_fd);
+    let ask = || {
+        KeyUnlock::of_previous_passphrase(options.previous_passphrase_fd)?
+            .ask_for(&dir, options.passphrase_fd)
+    };
     dir.unlock_with(owner.as_caller(ask)??);
     owner.make_permanent()?;
     runtime()?.block_on(async {

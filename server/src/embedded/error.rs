@@ -36,8 +36,14 @@ pub enum EmbeddedError {
     #[error("the recovery secret {0}; generate one with `openssl rand -hex 32`")]
     RecoverySecret(&'static str),
     /// The passphrase is empty.
-    #[error("the passphrase is empty; set one, or start without it")]
+    #[error("the passphrase is empty, or has only white space; set one, or start without it")]
     EmptyPassphrase,
+    /// There is a previous passphrase, but no new one.
+    #[error(
+        "there is a previous passphrase, but no new one; nothing was changed. A passphrase cannot be removed, so give both, or \
+         only the present one as the passphrase"
+    )]
+    NoNewPassphrase,
     /// The new address of this replica is that of another member.
     #[error(
         "this folder is that of the replica at {stored}, and {address} belongs to another member; nothing was changed; give each \

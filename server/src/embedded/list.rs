@@ -8,6 +8,7 @@ use holdfast_kernel::{
     listed::{ReplicaList, default_name},
 };
 use holdfast_proto::limits;
+use holdfast_seal::spelling::trimmed;
 
 use super::BootstrapError;
 
@@ -19,11 +20,23 @@ pub(super) struct Shared {
 }
 
 impl Shared {
+    /// Refuses a short secret. An existing replica may be from a release that has counted the characters around the secret.
+    pub(super) fn check_secret(&self, has_replica: bool) -> Result<(), BootstrapError> {
+        let length = trimmed(&self.secret).len();
+        let may_be_earlier = has_replica && length > 0;
+        let counted = if may_be_earlier {
+            self.secret.len()
+        } else {
+            length
+        };
+        if counted < MIN_SECRET_CHARACTERS {
+            return Err(BootstrapError::Short(length));
+        }
+        Ok(())
+    }
+
     /// The list of the replica at the address `own`.
     pub(super) fn list(&self, own: &str) -> Result<ReplicaList, BootstrapError> {
-        if self.secret.len() < MIN_SECRET_CHARACTERS {
-            return Err(BootstrapError::Short(self.secret.len()));
-        }
         let addresses = lowest_first(&self.addresses)?;
         let own = own.to_owned();
         if !addresses.contains(&own) {

@@ -66,17 +66,24 @@ async fn update(context: &Arc<NodeContext>) -> bool {
     let Ok(written) = protecting.await else {
         return false;
     };
-    let found = match &written {
-        Err(error) => Some(format!("{INCOMPLETE}: {}", holdfast_os::chain(error))),
-        Ok(()) if context.is_witness || context.dir.protector() != Protector::File => None,
-        Ok(()) if context.dir.is_meant_to_be_protected() => Some(NOT_VERIFIED.to_owned()),
-        Ok(()) => Some(LACKS_SECRET.to_owned()),
-    };
-    let before = std::mem::replace(&mut *context.program.unprotected.lock(), found.clone());
-    if let Some(found) = found.filter(|found| Some(found) != before.as_ref()) {
-        tracing::warn!("this replica: {found}");
+    match &written {
+        Ok(()) => context
+            .program
+            .note_unprotected(lack(context).map(str::to_owned)),
+        Err(error) => context.program.note_incomplete_protection(error),
     }
     is_current && written.is_ok()
+}
+
+/// Why a folder that has followed its secrets is still unprotected.
+fn lack(context: &NodeContext) -> Option<&'static str> {
+    if context.is_witness || context.dir.protector() != Protector::File {
+        None
+    } else if context.dir.is_meant_to_be_protected() {
+        Some(NOT_VERIFIED)
+    } else {
+        Some(LACKS_SECRET)
+    }
 }
 
 fn verified_key(state: &State) -> Option<PublicKey> {
@@ -88,8 +95,6 @@ const LACKS_SECRET: &str = "a copy of its folder opens every secret, because it 
     secret and the recovery secret";
 const NOT_VERIFIED: &str =
     "a copy of its folder opens every secret until the cluster has a verified recovery key";
-const INCOMPLETE: &str =
-    "the keys in its folder are not yet encrypted with the secrets of its start";
 const INTERVAL: Duration = Duration::from_millis(200);
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 const TIMEOUT: Duration = Duration::from_secs(2);

@@ -40,6 +40,7 @@ impl Embedded {
     ///
     /// If the folder is damaged or fenced, its content first moves to the subfolder `damaged-1`. A wrong secret, a wrong clock or a
     /// full disk is no damage. A restored folder moves too if it has accepted no write, and another listed replica was restored.
+    /// The subfolder has the same protection as the new folder from then on, if a secret of this replica opens it.
     ///
     /// At a new address, the replica joins first. After its start, it removes the silent member that has left the list, once
     /// every listed address answers as a voter with the same list.

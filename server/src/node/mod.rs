@@ -171,7 +171,10 @@ impl Node {
     #[doc(hidden)]
     pub async fn start(dir: NodeDir) -> Result<Self, StartError> {
         let node = Self::start_or(dir, IfRemoved::Report, None).await?;
-        node.dir.protect_keys()?;
+        // A full disk prevents no start.
+        if let Err(error) = node.dir.protect_all_keys(None) {
+            node.context.program.note_incomplete_protection(&error);
+        }
         Ok(node)
     }
 

@@ -328,7 +328,9 @@ async fn a_node_key_with_a_passphrase_opens_only_with_it() {
         .err();
     assert!(matches!(
         refused,
-        Some(StartError::NodeKey(NodeKeyFileError::Key { .. }))
+        Some(StartError::NodeKey(
+            NodeKeyFileError::WrongPassphrase { .. }
+        ))
     ));
     // Never a silent downgrade: node.toml cannot lower the protection of the file.
     let refused = start(None, Protector::File).await.err();

@@ -213,6 +213,11 @@ impl NodeKey {
         two_secrets::recovery_key(file).filter(|_| has_one)
     }
 
+    /// Whether a file names this key in its header.
+    pub fn is_in(&self, file: &[u8]) -> bool {
+        file.get(10..HEADER_LENGTH) == Some(&self.public().fingerprint()[..])
+    }
+
     /// Opens the contents of a file.
     pub fn open(file: &[u8], with: &Unlock<'_>) -> Result<Self, NodeKeyError> {
         let found = Self::protector_of(file)?;
@@ -241,7 +246,7 @@ impl NodeKey {
             }
         };
         let key = Self(KeyPair::from_seed(seed));
-        if file[10..HEADER_LENGTH] != key.public().fingerprint() {
+        if !key.is_in(file) {
             return Err(NodeKeyError::Damaged);
         }
         Ok(key)

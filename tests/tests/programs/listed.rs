@@ -2,6 +2,8 @@
 
 mod clock;
 mod keys;
+mod passphrases;
+mod upgrade;
 
 use std::{
     fs,

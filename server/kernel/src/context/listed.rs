@@ -112,6 +112,7 @@ impl NodeContext {
                 members: members.map(|it| (it.name, it.address)).collect(),
                 name: Some(context.name.to_string()),
                 by_secret: context.dir.starts().unwrap_or_default().by_secret,
+                ..Cluster::default()
             })
         };
         Some(Greeter {

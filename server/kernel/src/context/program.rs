@@ -9,6 +9,8 @@ use holdfast_core::State;
 use holdfast_model::advice::without_calls;
 use parking_lot::Mutex;
 
+use crate::dir::DirError;
+
 #[derive(Default)]
 pub struct Program {
     lacks_unit: AtomicBool,
@@ -17,7 +19,7 @@ pub struct Program {
     pub overruled: OnceLock<Vec<String>>,
     /// The public key of the program's recovery secret.
     pub recovery_key: Mutex<Option<Vec<u8>>>,
-    /// Why the folder of an embedded or listed replica lacks protection.
+    /// Why the folder lacks protection.
     pub unprotected: Mutex<Option<String>>,
     /// Held while the protection of the folder changes.
     pub protection_update: tokio::sync::Mutex<()>,
@@ -48,6 +50,20 @@ impl Program {
         }
     }
 
+    /// Stores why the folder lacks protection, if it does, and logs a new reason.
+    pub fn note_unprotected(&self, why: Option<String>) {
+        let before = std::mem::replace(&mut *self.unprotected.lock(), why.clone());
+        if let Some(why) = why.filter(|why| Some(why) != before.as_ref()) {
+            tracing::warn!("this replica: {why}");
+        }
+    }
+
+    /// Like [`Program::note_unprotected`], after a change of the protection has failed.
+    pub fn note_incomplete_protection(&self, error: &DirError) {
+        let why = format!("{INCOMPLETE}: {}", holdfast_os::chain(error));
+        self.note_unprotected(Some(why));
+    }
+
     /// Whether the program has a recovery secret that does not open the cluster's new backups.
     pub fn has_other_recovery_key(&self, state: &State) -> bool {
         let given = self.recovery_key.lock();
@@ -55,3 +71,6 @@ impl Program {
         keys.is_some_and(|(given, kept)| kept.public_key != *given)
     }
 }
+
+const INCOMPLETE: &str =
+    "the keys in its folder are not yet encrypted with the secrets of its start";

@@ -107,6 +107,16 @@ pub fn moved_file(path: &Path, file: &Path) -> Option<PathBuf> {
         .last()
 }
 
+/// The subfolders with what was moved aside. A link leads out of the node's folder.
+pub(super) fn subfolders(path: &Path) -> Vec<PathBuf> {
+    let is_aside = |entry: &fs::DirEntry| {
+        entry.file_name().to_string_lossy().starts_with(ASIDE)
+            && entry.file_type().is_ok_and(|kind| kind.is_dir())
+    };
+    let entries = fs::read_dir(path).into_iter().flatten().flatten();
+    entries.filter(is_aside).map(|entry| entry.path()).collect()
+}
+
 fn move_rest(path: &Path) -> Result<(), DirError> {
     let moving = path.join(MOVING);
     let mut free = asides(path).filter(|folder| !folder.exists());

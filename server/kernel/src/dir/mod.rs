@@ -14,7 +14,7 @@
 //! keyring/            node.key, which opens the keyring of the cluster
 //! backups/            backups made by this node, unless node.toml names another folder
 //! client-caches/      last good states and held keys of the embedded client
-//! damaged-N/          what the folder had before `replace` or `restore` found it damaged
+//! damaged-N/          what the folder had before `replace` or `restore` found it damaged, under the same protection
 //! data/               node (whose data this is), started, fenced (with the reason, if the node is fenced), members
 //!                     (their last addresses), cloned (if it was refused as a clone), and the store's log/, archive/, past/.
 //!                     After a recovery also generation, and before-REVISION/ or superseded; after a fork also forked;
@@ -27,6 +27,7 @@
 //! opens it. (3) A node that lost its log does not start again under its old id: it might vote twice in one term.
 //! (4) A fenced node does not start again. (5) No folder is created inside that of another node.
 
+mod aside;
 mod certificates;
 mod cloned;
 pub mod commands;
@@ -42,6 +43,7 @@ mod moved;
 mod nested;
 mod next_ca;
 pub mod node_key;
+mod node_key_error;
 mod protection;
 mod rebuild;
 pub mod replace_data;
@@ -60,6 +62,7 @@ use holdfast_seal::Protector;
 use parking_lot::ReentrantMutex;
 
 use self::{
+    aside::AsideKeys,
     configuration::{ConfigurationError, NodeConfiguration},
     lock::DirLock,
     protection::OpenKey,
@@ -68,7 +71,7 @@ pub use self::{
     create::{IssuedCertificates, Maker, UnfinishedDir},
     error::DirError,
     nested::refuse_nested,
-    node_key::NodeKeyFileError,
+    node_key_error::NodeKeyFileError,
     rebuild::rebuild_configuration,
     unlock::KeyUnlock,
 };
@@ -81,6 +84,7 @@ pub struct NodeDir {
     /// The protection that the secrets in `unlock` can give.
     offered: Protector,
     node_key: OnceLock<OpenKey>,
+    aside_keys: AsideKeys,
     /// Held while a key in `tls/` is used, because a running node may encrypt these files.
     tls_keys: ReentrantMutex<()>,
     _lock: Option<DirLock>,
@@ -141,6 +145,7 @@ impl NodeDir {
             unlock: KeyUnlock::default(),
             offered: Protector::File,
             node_key: OnceLock::new(),
+            aside_keys: AsideKeys::default(),
             tls_keys: ReentrantMutex::default(),
             _lock: lock,
         }

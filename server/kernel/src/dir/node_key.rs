@@ -10,10 +10,12 @@ use std::{
 
 use holdfast_seal::{
     NodeKey, NodeKeyError, OsRandom, PassphraseCost, Protect, Protector, PublicKey, RecoveryKey,
-    SecretBytes, Unlock,
+    SecretBytes, SetId, Unlock, spelling,
 };
 
-use super::{DirError, KeyUnlock, NodeDir, files};
+use super::{
+    DirError, KEYRING, KeyUnlock, NodeDir, NodeKeyFileError, files, node_key_error::RecoveryKeys,
+};
 
 /// What opens the file of a node key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,70 +23,8 @@ pub(super) struct Protection {
     pub(super) protector: Protector,
     /// Only with [`Protector::Secrets`].
     pub(super) recovery_key: Option<PublicKey>,
-    /// Whether the file has another cluster secret than this process.
+    /// Whether the file has another cluster secret or passphrase than this process, or another spelling of it.
     pub(super) has_other_secret: bool,
-}
-
-/// Why the node key cannot be used.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum NodeKeyFileError {
-    /// The file of the node key cannot be read or written.
-    #[error(transparent)]
-    Dir(#[from] DirError),
-    /// The node key cannot be opened.
-    #[error("{path}: {source}", path = path.display())]
-    Key {
-        /// The file of the node key.
-        path: PathBuf,
-        /// The reason why the key cannot be opened.
-        source: NodeKeyError,
-    },
-    /// The passphrase or credential is missing.
-    #[error(
-        "the node key has the protector {protector}, which needs a secret, and none was given; {how}",
-        how = how_to_unlock(*protector)
-    )]
-    Locked {
-        /// The protector of the node key.
-        protector: Protector,
-    },
-    /// Neither the cluster secret nor the recovery secret opens the node key.
-    #[error(
-        "neither the cluster secret nor the recovery secret opens {path}; nothing was changed. Pass the recovery \
-         secret with which this folder has last run. Unless the folder is a copy, its last cluster secret works too. If the \
-         cluster has recovery shares instead, give it a recovery secret before you change its cluster secret",
-        path = path.display()
-    )]
-    NoFittingSecret {
-        /// The file of the node key.
-        path: PathBuf,
-    },
-    /// The folder is a copy from another cluster, and the secrets of that cluster protect its node key.
-    // With the original's cluster secret, the folder would count as the original, and its recovery would stop that cluster.
-    #[error(
-        "{path} is a copy from another cluster, and its keys are encrypted; no other node was contacted. Give it the \
-         recovery secret of the original, and recover it",
-        path = path.display()
-    )]
-    LockedCopy {
-        /// The folder of the node.
-        path: PathBuf,
-    },
-    /// A new node key is to be protected by the cluster secret and the recovery secret, and one of them is missing.
-    #[error("the new node key needs both the cluster secret and the recovery secret; give both")]
-    NeedsBothSecrets,
-    /// The two entries of a new passphrase differ.
-    #[error("the two passphrases differ; no node key was created, start the node again")]
-    Mistyped,
-    /// The source of the passphrase or credential cannot be read.
-    #[error("{what} cannot be read: {source}")]
-    Source {
-        /// The source that cannot be read.
-        what: String,
-        /// The error of the read.
-        source: io::Error,
-    },
 }
 
 impl Protection {
@@ -96,6 +36,17 @@ impl Protection {
             recovery_key: recovery_key.cloned(),
             has_other_secret: false,
         }
+    }
+
+    pub(super) fn of_file(
+        file: &SecretBytes,
+        has_other_secret: bool,
+    ) -> Result<Self, NodeKeyError> {
+        Ok(Self {
+            protector: NodeKey::protector_of(file.expose())?,
+            recovery_key: NodeKey::recovery_key_of(file.expose()),
+            has_other_secret,
+        })
     }
 
     /// The cluster's verified recovery key is not known yet, so the given one takes its place until the first start.
@@ -112,7 +63,7 @@ pub(super) fn open_or_make(dir: &NodeDir) -> Result<(NodeKey, Protection), NodeK
     }
     if dir.has_sealed_keys() {
         let why = "it is missing, and the keys in tls/ are encrypted with it";
-        return Err(DirError::damaged(&path(dir), why).into());
+        return Err(DirError::damaged(&path(&dir.path), why).into());
     }
     let key = NodeKey::generate(&mut OsRandom);
     let protection = Protection::of_new_key(dir.configuration.key_protector, &dir.unlock);
@@ -121,7 +72,7 @@ pub(super) fn open_or_make(dir: &NodeDir) -> Result<(NodeKey, Protection), NodeK
 }
 
 pub fn exists(dir: &NodeDir) -> bool {
-    path(dir).exists()
+    path(&dir.path).exists()
 }
 
 /// Opens the node key of a folder, if there is one.
@@ -131,12 +82,12 @@ pub fn open(dir: &NodeDir) -> Result<Option<NodeKey>, NodeKeyFileError> {
 
 /// The protector that the file names, if it can be read.
 pub(super) fn stored_protector(dir: &NodeDir) -> Option<Protector> {
-    let file = SecretBytes::new(fs::read(path(dir)).ok()?);
+    let file = read(&dir.path).ok()??;
     NodeKey::protector_of(file.expose()).ok()
 }
 
 fn open_file(dir: &NodeDir) -> Result<Option<(NodeKey, Protection)>, NodeKeyFileError> {
-    let path = path(dir);
+    let path = path(&dir.path);
     let failed = |source| match source {
         NodeKeyError::Damaged | NodeKeyError::NotANodeKey => {
             DirError::damaged(&path, "it is no complete node key").into()
@@ -146,51 +97,81 @@ fn open_file(dir: &NodeDir) -> Result<Option<(NodeKey, Protection)>, NodeKeyFile
             source,
         },
     };
-    let file = match fs::read(&path) {
-        Ok(file) => SecretBytes::new(file),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(source) => return Err(files::failed("could not read", &path)(source).into()),
+    let Some(file) = read(&dir.path)? else {
+        return Ok(None);
     };
     let found = NodeKey::protector_of(file.expose()).map_err(failed)?;
     let expected = dir.configuration.key_protector;
     if expected.raised_to(found) != found {
         return Err(failed(NodeKeyError::OtherProtector { found, expected }));
     }
-    let mut error = NodeKeyFileError::Locked { protector: found };
-    for way in ways_to_open(found, &dir.unlock) {
-        error = match NodeKey::open(file.expose(), &way) {
-            Ok(key) => {
-                let protection = Protection {
-                    protector: found,
-                    recovery_key: NodeKey::recovery_key_of(file.expose()),
-                    has_other_secret: matches!(way, Unlock::RecoveryKey(_)),
-                };
-                return Ok(Some((key, protection)));
-            }
-            Err(NodeKeyError::NotOpened {
-                protector: Protector::Secrets,
-            }) => NodeKeyFileError::NoFittingSecret { path: path.clone() },
-            Err(other) => return Err(failed(other)),
-        };
+    match try_secrets(&file, &dir.unlock).map_err(failed)? {
+        Some(opened) => Ok(Some(opened)),
+        None => Err(why_closed(dir, &file, found)?),
     }
-    if found == Protector::Secrets && dir.starts()?.copy.is_some() {
-        let path = dir.path.clone();
-        return Err(NodeKeyFileError::LockedCopy { path });
-    }
-    Err(error)
 }
 
-/// In the order in which they are tried.
-fn ways_to_open(protector: Protector, unlock: &KeyUnlock) -> impl Iterator<Item = Unlock<'_>> {
-    let all = [
-        Some(Unlock::File),
-        unlock.passphrase.as_ref().map(Unlock::Passphrase),
-        unlock.credential.as_ref().map(Unlock::SystemdCredential),
-        unlock.cluster_secret.as_ref().map(Unlock::ClusterSecret),
-        unlock.recovery_key.as_ref().map(Unlock::RecoveryKey),
-    ];
-    let given = all.into_iter().flatten();
-    given.filter(move |way| way.protector() == protector)
+/// Opens the file of a node key. `None` if no secret fits.
+pub(super) fn try_secrets(
+    file: &SecretBytes,
+    unlock: &KeyUnlock,
+) -> Result<Option<(NodeKey, Protection)>, NodeKeyError> {
+    let protector = NodeKey::protector_of(file.expose())?;
+    let (passphrases, cluster_secrets) = (unlock.passphrases(), unlock.cluster_secrets());
+    // For each protector, the secret with which this process writes the file comes first.
+    let ways = [Unlock::File]
+        .into_iter()
+        .chain(passphrases.iter().map(Unlock::Passphrase))
+        .chain(unlock.credential.iter().map(Unlock::SystemdCredential))
+        .chain(cluster_secrets.iter().map(Unlock::ClusterSecret))
+        .chain(unlock.recovery_key.iter().map(Unlock::RecoveryKey));
+    for (position, way) in ways.filter(|it| it.protector() == protector).enumerate() {
+        match NodeKey::open(file.expose(), &way) {
+            Ok(key) => {
+                let has_other_secret = position > 0 || matches!(way, Unlock::RecoveryKey(_));
+                return Ok(Some((key, Protection::of_file(file, has_other_secret)?)));
+            }
+            Err(NodeKeyError::NotOpened { .. }) => {}
+            Err(other) => return Err(other),
+        }
+    }
+    Ok(None)
+}
+
+/// The error for a file that no secret has opened.
+fn why_closed(
+    dir: &NodeDir,
+    file: &SecretBytes,
+    protector: Protector,
+) -> Result<NodeKeyFileError, DirError> {
+    let (path, unlock) = (path(&dir.path), &dir.unlock);
+    let keys = RecoveryKeys {
+        needed: NodeKey::recovery_key_of(file.expose()).map(|key| SetId::of(&key)),
+        given: unlock.recovery_key.as_ref().map(RecoveryKey::set),
+    };
+    let has_cluster_secret = unlock.cluster_secret.is_some();
+    Ok(match protector {
+        Protector::Secrets if dir.starts()?.copy.is_some() => {
+            let path = dir.path.clone();
+            NodeKeyFileError::LockedCopy { path, keys }
+        }
+        Protector::Secrets if has_cluster_secret || keys.given.is_some() => {
+            NodeKeyFileError::NoFittingSecret {
+                path,
+                has_cluster_secret,
+                keys,
+            }
+        }
+        Protector::Passphrase if unlock.passphrase.is_some() => {
+            let has_previous = unlock.previous_passphrase.is_some();
+            NodeKeyFileError::WrongPassphrase { path, has_previous }
+        }
+        Protector::SystemdCredential if unlock.credential.is_some() => {
+            let source = NodeKeyError::NotOpened { protector };
+            NodeKeyFileError::Key { path, source }
+        }
+        _ => NodeKeyFileError::Locked { protector },
+    })
 }
 
 /// Stores a node key in a folder, in place of an earlier file.
@@ -201,7 +182,14 @@ pub(super) fn keep(
     unlock: &KeyUnlock,
 ) -> Result<(), NodeKeyFileError> {
     let path = folder.join(NODE_KEY);
-    let file = key.protect(&mut OsRandom, &way_to_protect(protection, unlock)?);
+    let given = match protection.protector {
+        Protector::Passphrase => &unlock.passphrase,
+        _ => &unlock.cluster_secret,
+    };
+    let trimmed = |it: &SecretBytes| SecretBytes::new(spelling::trimmed_bytes(it.expose()).into());
+    let secret = given.as_ref().map(trimmed);
+    let way = way_to_protect(protection, secret.as_ref(), unlock.credential.as_ref())?;
+    let file = key.protect(&mut OsRandom, &way);
     let file = file.map_err(|source| NodeKeyFileError::Key {
         path: path.clone(),
         source,
@@ -210,9 +198,11 @@ pub(super) fn keep(
     Ok(files::replace_key(&path, file.expose())?)
 }
 
+/// `secret` is the passphrase or the cluster secret.
 fn way_to_protect<'a>(
     protection: &'a Protection,
-    unlock: &'a KeyUnlock,
+    secret: Option<&'a SecretBytes>,
+    credential: Option<&'a SecretBytes>,
 ) -> Result<Protect<'a>, NodeKeyFileError> {
     let protector = protection.protector;
     let locked = NodeKeyFileError::Locked { protector };
@@ -221,39 +211,30 @@ fn way_to_protect<'a>(
         Protector::Secrets => {
             let missing = || NodeKeyFileError::NeedsBothSecrets;
             Protect::Secrets {
-                cluster_secret: unlock.cluster_secret.as_ref().ok_or_else(missing)?,
+                cluster_secret: secret.ok_or_else(missing)?,
                 recovery_key: protection.recovery_key.as_ref().ok_or_else(missing)?,
             }
         }
         Protector::Passphrase => {
-            let passphrase = unlock.passphrase.as_ref().ok_or(locked)?;
-            Protect::Passphrase(passphrase, PassphraseCost::DEFAULT)
+            Protect::Passphrase(secret.ok_or(locked)?, PassphraseCost::DEFAULT)
         }
-        Protector::SystemdCredential => {
-            Protect::SystemdCredential(unlock.credential.as_ref().ok_or(locked)?)
-        }
+        Protector::SystemdCredential => Protect::SystemdCredential(credential.ok_or(locked)?),
         _ => return Err(locked),
     })
 }
 
-fn path(dir: &NodeDir) -> PathBuf {
-    dir.keyring().join(NODE_KEY)
+/// The file of the node key in the folder of a node, if there is one.
+pub(super) fn read(folder: &Path) -> Result<Option<SecretBytes>, DirError> {
+    let path = path(folder);
+    match fs::read(&path) {
+        Ok(file) => Ok(Some(SecretBytes::new(file))),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(source) => Err(files::failed("could not read", &path)(source)),
+    }
 }
 
-fn how_to_unlock(protector: Protector) -> &'static str {
-    match protector {
-        Protector::Passphrase => {
-            "run `kvd` at a terminal, or give --passphrase-fd N, or set HOLDFAST_PASSPHRASE"
-        }
-        Protector::SystemdCredential => {
-            "let systemd start the node with LoadCredentialEncrypted=holdfast-node-key:FILE, and other commands with \
-             `systemd-run --pty -p LoadCredentialEncrypted=holdfast-node-key kvd …`"
-        }
-        _ => {
-            "give the cluster secret or the recovery secret, for `kvd` with --cluster-secret-file or \
-             --recovery-secret-file; `kvd run` then also needs --members"
-        }
-    }
+pub(super) fn path(folder: &Path) -> PathBuf {
+    folder.join(KEYRING).join(NODE_KEY)
 }
 
 const NODE_KEY: &str = "node.key";

@@ -1,9 +1,10 @@
 //! Raises the protection of a folder to what the secrets of its start allow, so that the folder alone opens nothing.
 //!
-//! The steps are the node key, the TLS keys, the administrator's key, and `node.toml`. Each is atomic, writes only after a change,
-//! and leaves a folder that starts. So the next call completes what a crash or a full disk has interrupted.
+//! The steps are the subfolders `damaged-N`, the node key, the TLS keys, the administrator's key, and `node.toml`. Each is atomic,
+//! writes only after a change, and leaves a folder that starts. So the next call completes what a crash or a full disk has
+//! interrupted. The subfolders come first, because a start needs the earlier secret only until the node key has changed.
 
-use std::{fs, io, sync::Arc};
+use std::{fs, io, path::Path, sync::Arc};
 
 use holdfast_seal::{NodeKey, Protector, PublicKey};
 use parking_lot::Mutex;
@@ -44,6 +45,7 @@ impl NodeDir {
 
     /// A running node needs only the public half, and the private half would outlast the node's membership.
     pub fn forget_recovery_key(&mut self) {
+        self.recover_aside_keys();
         self.unlock.recovery_key = None;
     }
 
@@ -74,18 +76,49 @@ impl NodeDir {
         self.node_key.get()?.stored.lock().recovery_key.clone()
     }
 
-    /// Raises the protection, and never lowers it. With [`Protector::Secrets`], the cluster secret of this start and the
-    /// cluster's `verified` recovery key replace those that have opened the folder so far. Blocks.
+    /// Raises the protection, and never lowers it. The passphrase of this start replaces the previous one. With
+    /// [`Protector::Secrets`], the cluster secret of this start and the cluster's `verified` recovery key replace those that have
+    /// opened the folder so far. Blocks.
     pub fn protect(&self, verified: Option<&PublicKey>) -> Result<(), DirError> {
+        let keys = self.protect_all_keys(verified);
+        if self.protector() != Protector::File {
+            delete_context(&self.path)?;
+            store_protector(&self.path, self.protector())?;
+        }
+        keys
+    }
+
+    /// Like [`NodeDir::protect`], but leaves the administrator's context and `node.toml` as they are.
+    pub fn protect_all_keys(&self, verified: Option<&PublicKey>) -> Result<(), DirError> {
         if self.configuration.witness {
             return Ok(());
         }
-        self.protect_node_key(verified)?;
-        if self.protector() != Protector::File {
-            self.protect_keys()?;
-            self.delete_context()?;
-            self.store_protector()?;
+        let open = self.open_key()?;
+        let stored = open.stored.lock().clone();
+        let wanted = self.wanted(&stored, verified);
+        if wanted.protector == Protector::File {
+            return Ok(());
         }
+        // A damaged subfolder must not keep the node itself from its protection.
+        let asides = self.protect_asides(&wanted);
+        if wanted != stored {
+            node_key::keep(&self.keyring(), &open.key, &wanted, &self.unlock)?;
+            *open.stored.lock() = wanted;
+        }
+        self.protect_keys()?;
+        asides
+    }
+
+    /// Encrypts the keys of a folder that was just created, because its first start may fail or never come.
+    pub fn protect_new(&mut self, unlock: KeyUnlock) -> Result<(), DirError> {
+        self.unlock_with(unlock);
+        if self.protector() == Protector::File {
+            return Ok(());
+        }
+        self.protect_keys()?;
+        let own = self.open_key()?.stored.lock().clone();
+        // The start tries again, and reports a failure.
+        drop(self.protect_asides(&own));
         Ok(())
     }
 
@@ -100,54 +133,50 @@ impl NodeDir {
         }))
     }
 
-    fn protect_node_key(&self, verified: Option<&PublicKey>) -> Result<(), NodeKeyFileError> {
-        let open = self.open_key()?;
-        let stored = open.stored.lock().clone();
+    fn wanted(&self, stored: &Protection, verified: Option<&PublicKey>) -> Protection {
         let protector = stored.protector.raised_to(self.offered);
         let wanted = Protection::new(protector, verified.or(stored.recovery_key.as_ref()));
         let has_both = self.unlock.cluster_secret.is_some() && wanted.recovery_key.is_some();
-        if wanted == stored || (protector == Protector::Secrets && !has_both) {
-            return Ok(());
+        if protector == Protector::Secrets && !has_both {
+            stored.clone()
+        } else {
+            wanted
         }
-        node_key::keep(&self.keyring(), &open.key, &wanted, &self.unlock)?;
-        *open.stored.lock() = wanted;
-        Ok(())
     }
+}
 
-    /// With the key in it, a thief could ask the running cluster for every secret.
-    fn delete_context(&self) -> Result<(), DirError> {
-        let folder = self.path.join(CONTEXT);
-        let delete = || {
-            // A link leads to files outside the node's folder, which stay.
-            if folder.symlink_metadata()?.is_dir() {
-                for entry in fs::read_dir(&folder)? {
-                    let path = entry?.path();
-                    if path.extension().is_some_and(|it| it == "key") {
-                        files::wiping(&path, || fs::remove_file(&path))?;
-                    }
+/// With the key in it, a thief could ask the running cluster for every secret.
+pub(super) fn delete_context(parent: &Path) -> Result<(), DirError> {
+    let folder = parent.join(CONTEXT);
+    let delete = || {
+        // A link leads to files outside the node's folder, which stay.
+        if folder.symlink_metadata()?.is_dir() {
+            for entry in fs::read_dir(&folder)? {
+                let path = entry?.path();
+                if path.extension().is_some_and(|it| it == "key") {
+                    files::wiping(&path, || fs::remove_file(&path))?;
                 }
             }
-            fs::remove_dir_all(&folder)?;
-            tracing::warn!(
-                folder = %folder.display(),
-                "deleted the administrator's key in this protected folder; `kvd operator renew --out FOLDER` writes a new one"
-            );
-            holdfast_os::sync_folder(&self.path)
-        };
-        match delete() {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            deleted => deleted.map_err(files::failed("could not delete", &folder)),
         }
+        fs::remove_dir_all(&folder)?;
+        tracing::warn!(
+            folder = %folder.display(),
+            "deleted the administrator's key in this protected folder; `kvd operator renew --out FOLDER` writes a new one"
+        );
+        holdfast_os::sync_folder(parent)
+    };
+    match delete() {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        deleted => deleted.map_err(files::failed("could not delete", &folder)),
     }
+}
 
-    /// From then on, a node key with less protection is refused.
-    fn store_protector(&self) -> Result<(), DirError> {
-        let protector = self.protector();
-        if read_configuration(&self.path)?.key_protector == protector {
-            return Ok(());
-        }
-        let path = self.path.join(CONFIGURATION);
-        let text = with_setting(&files::read(&path)?, "key_protector", protector.name());
-        files::write_atomically(&path, text.as_bytes(), Mode::Private)
+/// From then on, a node key with less protection is refused.
+pub(super) fn store_protector(folder: &Path, protector: Protector) -> Result<(), DirError> {
+    if read_configuration(folder)?.key_protector == protector {
+        return Ok(());
     }
+    let path = folder.join(CONFIGURATION);
+    let text = with_setting(&files::read(&path)?, "key_protector", protector.name());
+    files::write_atomically(&path, text.as_bytes(), Mode::Private)
 }

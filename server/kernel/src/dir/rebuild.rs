@@ -133,4 +133,4 @@ pub(super) fn warn(damage: &DirError) {
     }
 }
 
-const DAMAGED: &str = "damaged";
+pub(super) const DAMAGED: &str = "damaged";

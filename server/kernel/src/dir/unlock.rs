@@ -1,16 +1,17 @@
 //! The secrets that a start or a command has for the node key, and where `kvd` gets a passphrase or a credential.
 
-use std::{fs, io, path::PathBuf};
+use std::{fs, io, os::unix::ffi::OsStringExt as _, path::PathBuf};
 
-use holdfast_seal::{Protector, RecoveryKey, SecretBytes};
+use holdfast_seal::{Protector, RecoveryKey, SecretBytes, spelling};
 
 use super::{NodeDir, NodeKeyFileError, node_key};
-use crate::listed::without_final_newline;
 
-/// The secrets that open a node key, or protect a new one. The default has none.
+/// The secrets that open a node key, or protect a new one, as they were given. The default has none.
 #[derive(Debug, Default)]
 pub struct KeyUnlock {
     pub passphrase: Option<SecretBytes>,
+    /// Opens a node key that is to get `passphrase`.
+    pub previous_passphrase: Option<SecretBytes>,
     /// The credential of systemd.
     pub credential: Option<SecretBytes>,
     pub cluster_secret: Option<SecretBytes>,
@@ -20,7 +21,7 @@ pub struct KeyUnlock {
 impl KeyUnlock {
     /// The secrets of a node with a list of members.
     pub fn of_secrets(cluster_secret: Option<&str>, recovery_key: Option<RecoveryKey>) -> Self {
-        let bytes = |secret| SecretBytes::new(without_final_newline(secret).into());
+        let bytes = |secret: &str| SecretBytes::new(secret.into());
         Self {
             cluster_secret: cluster_secret.map(bytes),
             recovery_key,
@@ -41,6 +42,31 @@ impl KeyUnlock {
         }
     }
 
+    /// The secrets of a start that may change the passphrase. The previous one comes from `fd`, or from
+    /// `$HOLDFAST_PREVIOUS_PASSPHRASE`. An empty one counts as none.
+    pub fn of_previous_passphrase(fd: Option<u32>) -> Result<Self, NodeKeyFileError> {
+        Ok(Self {
+            previous_passphrase: given(fd, PREVIOUS_PASSPHRASE)?.filter(|it| !it.is_empty()),
+            ..Self::default()
+        })
+    }
+
+    /// What may open a node key with a passphrase, the passphrase itself first. Each attempt is slow, so the likely ones lead.
+    pub(super) fn passphrases(&self) -> Vec<SecretBytes> {
+        let mut all = spellings(self.passphrase.as_ref());
+        if !all.is_empty() {
+            let mut previous = spellings(self.previous_passphrase.as_ref());
+            previous.retain(|it| !it.is_empty());
+            all.splice(1..1, previous);
+        }
+        all
+    }
+
+    /// The spellings of the cluster secret, the secret itself first.
+    pub(super) fn cluster_secrets(&self) -> Vec<SecretBytes> {
+        spellings(self.cluster_secret.as_ref())
+    }
+
     /// Adds the passphrase or the credential, if the node key of this folder needs one.
     pub fn ask_for(
         self,
@@ -51,7 +77,7 @@ impl KeyUnlock {
     }
 
     /// Adds the passphrase or the credential, if this protector needs one. A passphrase comes from `passphrase_fd`, from
-    /// `$HOLDFAST_PASSPHRASE`, or from a prompt (twice for a new key), in this order. A credential comes from systemd's
+    /// `$HOLDFAST_PASSPHRASE`, or from a prompt (twice for a new passphrase), in this order. A credential comes from systemd's
     /// credentials folder.
     pub fn ask(
         mut self,
@@ -61,6 +87,7 @@ impl KeyUnlock {
     ) -> Result<Self, NodeKeyFileError> {
         let locked = NodeKeyFileError::Locked { protector };
         if protector == Protector::Passphrase {
+            let is_new = is_new || self.previous_passphrase.is_some();
             self.passphrase = Some(passphrase(passphrase_fd, is_new)?.ok_or(locked)?);
         } else if protector == Protector::SystemdCredential {
             let path = credential_path().ok_or(locked)?;
@@ -86,20 +113,30 @@ fn credential_path() -> Option<PathBuf> {
     Some(PathBuf::from(folder).join(CREDENTIAL))
 }
 
+fn spellings(secret: Option<&SecretBytes>) -> Vec<SecretBytes> {
+    secret.map_or_else(Vec::new, |it| spelling::all(it.expose()))
+}
+
+fn given(fd: Option<u32>, variable: &str) -> Result<Option<SecretBytes>, NodeKeyFileError> {
+    let Some(fd) = fd else {
+        return Ok(std::env::var_os(variable).map(|text| SecretBytes::new(text.into_vec())));
+    };
+    let what = format!("file descriptor {fd}");
+    read(what, || fs::read(format!("/dev/fd/{fd}"))).map(Some)
+}
+
 fn passphrase(fd: Option<u32>, is_new: bool) -> Result<Option<SecretBytes>, NodeKeyFileError> {
-    if let Some(fd) = fd {
-        let text = read(format!("file descriptor {fd}"), || {
-            fs::read(format!("/dev/fd/{fd}"))
-        })?;
-        return Ok(Some(without_newline(text)));
-    }
-    if let Ok(text) = std::env::var(PASSPHRASE) {
-        return Ok(Some(SecretBytes::new(text.into_bytes())));
+    if let Some(text) = given(fd, PASSPHRASE)? {
+        return Ok(Some(text));
     }
     if !io::IsTerminal::is_terminal(&io::stdin()) {
         return Ok(None);
     }
-    let typed = prompt("Passphrase of the node key: ")?;
+    let typed = prompt(if is_new {
+        "New passphrase of the node key: "
+    } else {
+        "Passphrase of the node key: "
+    })?;
     // A typing error would make the new key unusable.
     if is_new && prompt("Repeat the passphrase: ")?.expose() != typed.expose() {
         return Err(NodeKeyFileError::Mistyped);
@@ -136,12 +173,6 @@ fn read(
     }
 }
 
-/// Allows a passphrase that was written with `echo`.
-fn without_newline(text: SecretBytes) -> SecretBytes {
-    let trimmed = text.expose();
-    let trimmed = trimmed.strip_suffix(b"\n").unwrap_or(trimmed);
-    SecretBytes::new(trimmed.strip_suffix(b"\r").unwrap_or(trimmed).to_vec())
-}
-
 const PASSPHRASE: &str = "HOLDFAST_PASSPHRASE";
+const PREVIOUS_PASSPHRASE: &str = "HOLDFAST_PREVIOUS_PASSPHRASE";
 const CREDENTIAL: &str = "holdfast-node-key";

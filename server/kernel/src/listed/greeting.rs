@@ -3,6 +3,9 @@
 //! The caller connects to the replica's port, and sends [`REQUEST`] and a random challenge. The replica answers with its
 //! [`Greeting`], encrypted with the shared secret and bound to the challenge. So an answer proves the secret, cannot be
 //! replayed, and tells a stranger nothing.
+//!
+//! A challenge that begins with [`TRIMMED`] asks for the secret itself. Other callers get the text as this replica was given it,
+//! because they count a byte order mark and blanks as part of the secret.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -69,6 +72,9 @@ pub struct Cluster {
     /// See [`crate::dir::starts::Starts::by_secret`].
     #[serde(default)]
     pub by_secret: BTreeSet<u64>,
+    /// Which of the caller's spellings of the secret the member has proven, and so accepts in a token.
+    #[serde(skip)]
+    pub spelling: usize,
 }
 
 /// What was found at an address.
@@ -139,7 +145,11 @@ impl Greeter {
             list: self.list.addresses.clone(),
             stage: (self.stage)(),
         })?;
-        let key = key(&self.list.secret);
+        let key = key(if challenge.starts_with(TRIMMED) {
+            &self.list.secret
+        } else {
+            &self.list.given
+        });
         let sealed = transit::seal(&mut OsRandom, &key, bound_to(&challenge), &greeting);
         stream.write_all(&[RESPONSE, &sealed].concat()).await?;
         Ok(None)
@@ -163,16 +173,22 @@ pub async fn ask(list: &ReplicaList, address: &str) -> Answer {
 
 /// Asks for a greeting, and guesses nothing. `None`: the process at this address knows no greeting.
 pub(crate) async fn greet(list: &ReplicaList, address: &str) -> io::Result<Option<Answer>> {
-    let challenge = rand::random();
+    let mut challenge: Challenge = rand::random();
+    challenge[..TRIMMED.len()].copy_from_slice(TRIMMED);
     let asking = net::connect(address, 0, TIMEOUT, |stream| exchange(stream, &challenge));
     let response = net::timeout_after_look_up(address, TIMEOUT, asking).await??;
     let Some(sealed) = response.strip_prefix(RESPONSE) else {
         return Ok(None);
     };
-    let mut secrets = list.spellings.iter();
-    let greeting = secrets
-        .find_map(|secret| transit::open(&key(secret), bound_to(&challenge), sealed))
-        .and_then(|greeting| serde_json::from_slice(greeting.expose()).ok());
+    let open = |(spelling, secret)| {
+        let opened = transit::open(&key(secret), bound_to(&challenge), sealed)?;
+        let mut greeting: Greeting = serde_json::from_slice(opened.expose()).ok()?;
+        if let Stage::Member(cluster) = &mut greeting.stage {
+            cluster.spelling = spelling;
+        }
+        Some(greeting)
+    };
+    let greeting = list.spellings.iter().enumerate().find_map(open);
     Ok(Some(greeting.map_or(Answer::Stranger, Answer::Replica)))
 }
 
@@ -186,7 +202,7 @@ async fn exchange(mut stream: TcpStream, challenge: &Challenge) -> io::Result<Ve
 /// A node without a list knows no greeting. The id in its certificate shows whether its founder had the secret, and
 /// only an attempt to join shows the rest.
 async fn read_certificate(list: &ReplicaList, address: &str) -> Answer {
-    let verifier = Arc::new(Verifier::new(DerivedCluster::new(list.secret)));
+    let verifier = Arc::new(Verifier::new(DerivedCluster::new(list.spellings.clone())));
     let config = tls::client_builder(verifier.clone()).with_no_client_auth();
     let probed = dial::probe(address, Arc::new(config)).await;
     match (verifier.cluster(), probed) {
@@ -222,6 +238,8 @@ type Challenge = [u8; 32];
 /// No TLS record begins with its first byte.
 const REQUEST: &[u8] = b"holdfast greeting 1?";
 const RESPONSE: &[u8] = b"holdfast greeting 1:";
+/// The rest of such a challenge is random.
+const TRIMMED: &[u8] = b"trimmed:";
 const MAX_BYTES: u64 = 64 * 1024;
 const TIMEOUT: Duration = Duration::from_secs(5);
 

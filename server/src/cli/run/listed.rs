@@ -30,11 +30,14 @@ pub(crate) fn run(options: &RunOptions, list: &ListOptions) -> Result<(), Box<dy
     let mut owner = AsOwner::of_new_node(&options.dir)?;
     // If it cannot be read, the start says why.
     let stored = NodeDir::open_without_lock(owner.path()).ok();
-    let unlock = owner.as_caller(|| unlock(stored.as_ref(), options.passphrase_fd))??;
+    let unlock = owner.as_caller(|| unlock(stored.as_ref(), options))??;
     owner.make_permanent()?;
     let mut replica = list.replica(owner.path(), stored.as_ref());
     if let Some(passphrase) = unlock.passphrase {
         replica = replica.passphrase(str::from_utf8(passphrase.expose())?);
+    }
+    if let Some(previous) = unlock.previous_passphrase {
+        replica = replica.previous_passphrase(str::from_utf8(previous.expose())?);
     }
     replica.credential = unlock.credential.map(|it| it.into_exposed().into());
     runtime()?.block_on(async {
@@ -90,11 +93,12 @@ impl ListOptions {
 }
 
 /// The passphrase or the credential that the folder needs, or else that this process was given for it.
-fn unlock(stored: Option<&NodeDir>, fd: Option<u32>) -> Result<KeyUnlock, NodeKeyFileError> {
+fn unlock(stored: Option<&NodeDir>, options: &RunOptions) -> Result<KeyUnlock, NodeKeyFileError> {
+    let fd = options.passphrase_fd;
     let protector = stored.map_or(Protector::File, NodeDir::protector);
     let protector = protector.raised_to(KeyUnlock::offered_to_process(fd));
     let is_new = !stored.is_some_and(node_key::exists);
-    KeyUnlock::default().ask(protector, is_new, fd)
+    KeyUnlock::of_previous_passphrase(options.previous_passphrase_fd)?.ask(protector, is_new, fd)
 }
 
 async fn start(replica: &Embedded, options: &RunOptions) -> Result<Node, EmbeddedError> {

@@ -236,8 +236,7 @@ pub(crate) fn restore_into(
         certificate: &certificate,
     };
     let mut dir = unfinished.finish(configuration, &certificates)?;
-    dir.unlock_with(options.unlock);
-    dir.protect_keys()?;
+    dir.protect_new(options.unlock)?;
     Ok(Restored {
         dir,
         old_cluster: header.cluster_id,

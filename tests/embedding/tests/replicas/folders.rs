@@ -37,12 +37,30 @@ pub(crate) fn opens_with_cluster_secret(folder: &Path, secret: &str) -> bool {
 }
 
 pub(crate) fn opens_with_recovery_secret(folder: &Path, secret: &str) -> bool {
+    opens(folder, with_recovery_secret(secret))
+}
+
+/// The name of the secret's key in messages.
+pub(crate) fn recovery_set(secret: &str) -> String {
+    let key = with_recovery_secret(secret).recovery_key.unwrap();
+    key.set().to_string()
+}
+
+pub(crate) fn opens_with_passphrase(folder: &Path, passphrase: &str) -> bool {
+    let unlock = KeyUnlock {
+        passphrase: Some(passphrase.as_bytes().to_vec().into()),
+        ..KeyUnlock::default()
+    };
+    opens(folder, unlock)
+}
+
+fn with_recovery_secret(secret: &str) -> KeyUnlock {
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, secret).unwrap();
     let Holder::Recovery(key) = Holder::of_shares_file(file.path()).unwrap() else {
         panic!("no recovery key");
     };
-    opens(folder, KeyUnlock::of_secrets(None, Some(key)))
+    KeyUnlock::of_secrets(None, Some(key))
 }
 
 fn opens(folder: &Path, unlock: KeyUnlock) -> bool {

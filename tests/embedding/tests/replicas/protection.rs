@@ -1,13 +1,18 @@
 //! A folder alone opens nothing, if its replica gets the cluster secret and the recovery secret.
 
+mod asides;
 mod histories;
+mod passphrases;
+mod spellings;
 
 use std::{fs, net::TcpListener};
 
 use holdfast_server::{Embedded, Node};
 
 use crate::{
-    folders::{files, opens_alone, opens_with_cluster_secret, opens_with_recovery_secret},
+    folders::{
+        files, opens_alone, opens_with_cluster_secret, opens_with_recovery_secret, recovery_set,
+    },
     site::{
         OTHER_SECRET, RECOVERY_SECRET, SECRET, Site, TIMEOUT, findings, in_time, recover, refusal,
         start, until,
@@ -150,6 +155,21 @@ async fn a_copy_asks_only_for_the_recovery_secret_of_its_original() {
     let node = start(copy).await;
     assert_ne!(node.dir().configuration().cluster_id, id);
     assert_eq!(password(&node).await, b"hunter2");
+}
+
+#[tokio::test]
+async fn a_folder_does_not_ask_for_the_recovery_secret_that_it_was_given() {
+    let site = Site::new(1);
+    let node = start(site.replica(0).recovery_secret(RECOVERY_SECRET)).await;
+    node.shutdown().await;
+    // The folder runs with another recovery secret, but keeps the verified key.
+    let replica = site.replica(0).recovery_secret(OTHER_SECRET);
+    start(replica.clone()).await.shutdown().await;
+
+    let why = refusal(replica.cluster(format!("new {SECRET}"), &site.addresses)).await;
+    let needed = format!("last ran (set {})", recovery_set(RECOVERY_SECRET));
+    let given = format!("has another key (set {})", recovery_set(OTHER_SECRET));
+    assert!(why.contains(&needed) && why.contains(&given), "{why}");
 }
 
 #[tokio::test]

@@ -31,6 +31,10 @@ async fn commands_on_a_protected_folder_need_one_of_its_secret_files() {
         site.run(line).await.fails(1, &["--cluster-secret-file"]);
         let wrong = format!("{line} --cluster-secret-file wrong --recovery-secret-file wrong");
         site.run(&wrong).await.fails(1, &["neither"]);
+        let wrong = site
+            .run(&format!("{line} --cluster-secret-file wrong"))
+            .await;
+        wrong.fails(1, &["the cluster secret does not open", "recovery secret"]);
         for secret in ["cluster", "recovery"] {
             let right = format!("{line} --{secret}-secret-file {secret}");
             site.run(&right).await.success();

@@ -48,7 +48,7 @@ pub(super) async fn prepare_join(
         context.barrier(deadline).await?;
     }
     let state = context.replica.store().view();
-    if state.is_secret_barred(&list.secret_digest()) {
+    if list.is_barred(&state) {
         return Err(Reason::NotPossible.status(
             "the cluster CA was replaced, so this cluster secret admits no replica any more; restart the other replicas with a \
              new cluster secret, and give that one to this replica too",
@@ -153,7 +153,7 @@ pub(super) async fn allow_return(
 ) -> Result<(), Status> {
     let digest = context.read(|state| {
         let list = &context.listed.as_ref()?.list;
-        let is_barred = state.is_secret_barred(&list.secret_digest());
+        let is_barred = list.is_barred(state);
         let member = state.member(id).filter(|_| !is_barred)?;
         list.token_digests(&member.address).first().copied()
     });

@@ -127,15 +127,16 @@ impl Verifier<PinnedAuthority> {
 
 /// Accepts any node of a cluster whose id proves that its founder knew a secret, and remembers the cluster.
 pub struct DerivedCluster {
-    secret: [u8; 32],
+    /// The keys of the spellings of the secret.
+    secrets: Vec<[u8; 32]>,
     found: Mutex<Option<(String, CaPin)>>,
     has_met_node: AtomicBool,
 }
 
 impl DerivedCluster {
-    pub fn new(secret: [u8; 32]) -> Self {
+    pub fn new(secrets: Vec<[u8; 32]>) -> Self {
         Self {
-            secret,
+            secrets,
             found: Mutex::default(),
             has_met_node: AtomicBool::new(false),
         }
@@ -182,7 +183,8 @@ impl Check for DerivedCluster {
                 continue;
             };
             let public_key = parsed.public_key().raw;
-            if derived_cluster_id(&self.secret, public_key) != cluster {
+            let has_founded = |secret| derived_cluster_id(secret, public_key) == cluster;
+            if !self.secrets.iter().any(has_founded) {
                 continue;
             }
             let mut roots = RootCertStore::empty();

@@ -13,7 +13,6 @@ use crate::{admission::Body, context::NodeContext, listed::ReplicaList, tasks::R
 
 /// Never returns.
 pub(super) async fn run(context: &NodeContext, list: &ReplicaList) {
-    let digest = list.secret_digest();
     let mut rounds = Rounds::new(context, INTERVAL);
     // Until then, the replica may be catching up with a replacement from before its start.
     while context.barrier(Instant::now() + TIMEOUT).await.is_err() {
@@ -21,11 +20,7 @@ pub(super) async fn run(context: &NodeContext, list: &ReplicaList) {
     }
     let at_start = context.read(newest_ca);
     loop {
-        let is_due = context.read(|state| {
-            let has_witnessed = newest_ca(state) > at_start && !state.has_secret_digest(&digest);
-            has_witnessed || state.awaits_secret_digest()
-        });
-        if is_due {
+        if let Some(digest) = context.read(|state| due_digest(state, list, at_start)) {
             let digest = Bytes::copy_from_slice(&digest);
             let body = Body::SecretBar(log::SecretBar { digest });
             match context.propose_own(body, Instant::now() + TIMEOUT).await {
@@ -36,6 +31,18 @@ pub(super) async fn run(context: &NodeContext, list: &ReplicaList) {
         }
         rounds.next().await;
     }
+}
+
+/// The digest that this replica has to store next. A secret that is barred in one spelling is barred in all.
+fn due_digest(state: &State, list: &ReplicaList, at_start: Option<u64>) -> Option<[u8; 32]> {
+    let own = list.barring_digests();
+    if state.awaits_secret_digest() {
+        return Some(own[0]);
+    }
+    let has_witnessed = newest_ca(state) > at_start;
+    let is_barred = list.secret_digests().any(|it| state.has_secret_digest(&it));
+    let missing = own.into_iter().find(|it| !state.has_secret_digest(it));
+    missing.filter(|_| has_witnessed || is_barred)
 }
 
 /// The generation of the newest replacement, once the cluster's version can bar secrets.

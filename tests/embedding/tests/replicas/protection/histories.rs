@@ -1,12 +1,17 @@
 //! Generated starts of one folder with right, wrong and missing secrets, compared with a model of what opens it.
+//! What a repair has moved aside follows the same model.
 
 use std::{fs, os::unix::fs::MetadataExt as _, path::Path};
 
 use holdfast_server::{Embedded, Node};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
+use super::asides::put_aside;
 use crate::{
-    folders::{files, opens_alone, opens_with_cluster_secret, opens_with_recovery_secret},
+    folders::{
+        files, opens_alone, opens_with_cluster_secret, opens_with_passphrase,
+        opens_with_recovery_secret,
+    },
     site::{Site, findings, in_time},
 };
 
@@ -25,12 +30,16 @@ async fn a_folder_opens_with_exactly_the_secrets_that_its_starts_have_left_with_
     }
 }
 
-/// The secrets are indices of [`CLUSTER_SECRETS`] and [`RECOVERY_SECRETS`].
+/// The secrets are indices of [`CLUSTER_SECRETS`], [`RECOVERY_SECRETS`] and [`PASSPHRASES`].
 #[derive(Clone, Copy, Debug)]
 struct Start {
     cluster: Option<usize>,
     recovery: Option<usize>,
-    has_passphrase: bool,
+    passphrase: Option<usize>,
+    /// Whether the other passphrase is given as the previous one.
+    has_previous: bool,
+    /// What stands before and after each secret.
+    padding: (&'static str, &'static str),
     replaces_recovery_key: bool,
 }
 
@@ -38,7 +47,7 @@ struct Start {
 enum Lock {
     Open,
     Secrets { cluster: usize, recovery: usize },
-    Passphrase,
+    Passphrase(usize),
 }
 
 struct Model {
@@ -57,8 +66,8 @@ async fn run_history(seed: u64) {
     };
     for number in 0..STARTS {
         let mut start = Start::generate(&mut random);
-        // A passphrase ends all further changes.
-        start.has_passphrase &= number >= STARTS - 3;
+        // A passphrase stays required, and is slow.
+        start.passphrase = start.passphrase.filter(|_| number >= STARTS - 3);
         if number == 0 {
             start.cluster = Some(0);
         }
@@ -82,7 +91,11 @@ async fn run_history(seed: u64) {
                 "a failed start has changed a file"
             );
         }
+        if number == 0 {
+            put_aside(&folder, &site, 1);
+        }
         model.check(&folder);
+        model.check(&folder.join("damaged-1"));
     }
 }
 
@@ -111,12 +124,14 @@ async fn assert_keeps_password(node: &Node) {
 }
 
 /// Tells whether a file was written again, also with the same content.
-fn key_files(folder: &Path) -> [(u64, i64, i64); 4] {
+fn key_files(folder: &Path) -> [(u64, i64, i64); 6] {
     [
         "keyring/node.key",
         "tls/node.key",
         "tls/ca.key",
         "node.toml",
+        "damaged-1/keyring/node.key",
+        "damaged-1/tls/ca.key",
     ]
     .map(|name| {
         let meta = fs::metadata(folder.join(name)).unwrap();
@@ -131,21 +146,27 @@ impl Start {
         Self {
             cluster,
             recovery,
-            has_passphrase: random.random_bool(0.4),
+            passphrase: random.random_bool(0.5).then(|| random.random_range(0..2)),
+            has_previous: random.random_bool(0.8),
+            padding: PADDINGS[random.random_range(0..PADDINGS.len())],
             replaces_recovery_key: recovery.is_some() && random.random_bool(0.3),
         }
     }
 
     fn replica(self, site: &Site) -> Embedded {
         let mut replica = Embedded::new(site.dir(0)).listen(&site.addresses[0]);
+        let padded = |secret: &str| format!("{}{secret}{}", self.padding.0, self.padding.1);
         if let Some(index) = self.cluster {
-            replica = replica.cluster(CLUSTER_SECRETS[index], &site.addresses);
+            replica = replica.cluster(padded(CLUSTER_SECRETS[index]), &site.addresses);
         }
         if let Some(index) = self.recovery {
-            replica = replica.recovery_secret(RECOVERY_SECRETS[index]);
+            replica = replica.recovery_secret(padded(RECOVERY_SECRETS[index]));
         }
-        if self.has_passphrase {
-            replica = replica.passphrase("open sesame");
+        if let Some(index) = self.passphrase {
+            replica = replica.passphrase(padded(PASSPHRASES[index]));
+            if self.has_previous {
+                replica = replica.previous_passphrase(padded(PASSPHRASES[1 - index]));
+            }
         }
         replica
     }
@@ -158,7 +179,9 @@ impl Model {
             Lock::Secrets { cluster, recovery } => {
                 start.cluster == Some(cluster) || start.recovery == Some(recovery)
             }
-            Lock::Passphrase => start.has_passphrase,
+            Lock::Passphrase(stored) => {
+                (start.passphrase).is_some_and(|given| given == stored || start.has_previous)
+            }
         }
     }
 
@@ -169,10 +192,10 @@ impl Model {
         let takes_secrets = match self.lock {
             Lock::Open => start.recovery.is_some(),
             Lock::Secrets { .. } => true,
-            Lock::Passphrase => false,
+            Lock::Passphrase(_) => false,
         };
-        if start.has_passphrase {
-            self.lock = Lock::Passphrase;
+        if let Some(index) = start.passphrase {
+            self.lock = Lock::Passphrase(index);
         } else if takes_secrets && let Some((cluster, recovery)) = start.cluster.zip(self.verified)
         {
             self.lock = Lock::Secrets { cluster, recovery };
@@ -182,11 +205,14 @@ impl Model {
     fn check(&self, folder: &Path) {
         assert_eq!(opens_alone(folder), self.lock == Lock::Open);
         assert_eq!(folder.join("context").exists(), self.lock == Lock::Open);
+        if let Lock::Passphrase(index) = self.lock {
+            assert!(opens_with_passphrase(folder, PASSPHRASES[index]));
+        }
         for index in 0..2 {
             let expected = match self.lock {
                 Lock::Open => [true; 2],
                 Lock::Secrets { cluster, recovery } => [cluster == index, recovery == index],
-                Lock::Passphrase => [false; 2],
+                Lock::Passphrase(_) => [false; 2],
             };
             let opens = [
                 opens_with_cluster_secret(folder, CLUSTER_SECRETS[index]),
@@ -198,6 +224,8 @@ impl Model {
 }
 
 const STARTS: usize = 12;
+const PADDINGS: [(&str, &str); 3] = [("", ""), ("\u{feff}", "\r\n"), (" ", "\t \n")];
+const PASSPHRASES: [&str; 2] = ["open sesame", "open barley"];
 const CLUSTER_SECRETS: [&str; 2] = [
     "the first cluster secret, with at least 32 characters",
     "the second cluster secret, from a file with a newline\r\n",
