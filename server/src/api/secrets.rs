@@ -77,7 +77,9 @@ impl Secrets for SecretsService {
         };
         let mut remarks = self.context.remarks(&write);
         if request.encrypt_overrides {
-            remarks.extend(forget::remarks(&self.context, &caller, &key).await?);
+            // A node that is rebuilding its history still stores the secret.
+            let proposals = forget::remarks(&self.context, &caller, &key).await;
+            remarks.extend(proposals.unwrap_or_default());
         }
         let (reply, version) = self.context.write_secrets(write, deadline).await?;
         let revision = reply.revision;

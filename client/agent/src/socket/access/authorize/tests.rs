@@ -457,3 +457,22 @@ fn only_an_operator_changes_the_definition_of_an_app() {
     };
     assert!(secret_destroy(&writer, &destruction.encode_to_vec().into()).is_err());
 }
+
+#[test]
+fn a_destruction_compares_overrides_only_for_a_caller_who_may_reveal() {
+    use v1::OverrideChoice::{Ask, Compare, Destroy};
+    for (key, asked, forwarded) in [
+        ("ours/s/a", Compare, Compare),
+        ("ours/w/a", Compare, Ask),
+        ("ours/w/a", Destroy, Destroy),
+    ] {
+        let request = v1::SecretDestroyRequest {
+            key: key.into(),
+            overrides: asked.into(),
+            ..Default::default()
+        };
+        let message = limit_destruction(&caller().grants, request.encode_to_vec().into());
+        let request: v1::SecretDestroyRequest = decode(&message).unwrap();
+        assert_eq!(request.overrides(), forwarded, "{key}");
+    }
+}
