@@ -190,6 +190,6 @@ fn with_same_value(
 fn must_choose(key: &Key) -> Status {
     Reason::NotPossible.status(format!(
         "{key} has overrides, which may have the same value, and comparing them needs the right to reveal them; nothing was \
-         destroyed; say whether they go or stay, with `kvctl secret destroy --overrides destroy` or `--overrides keep`"
+         destroyed; say whether they go or stay (in `kvctl`, with `--overrides destroy` or `--overrides keep`)"
     ))
 }

@@ -91,7 +91,9 @@ async fn the_page_of_a_secret_shows_overrides_destroys_a_version_and_deletes() {
                 .contains("version is selected")
         );
     }
+    secrets.put("app/word@role:same", "hunter1").await.unwrap();
     forms.send_to(&destroy(&old.to_string()), FORM, "note=leaked");
+    assert_eq!(forms.value("app/word@role:same").await, None);
     assert!(!offers_to_destroy(old) && show().contains(">destroyed<"));
     assert_eq!(
         secrets.reveal("app/word").await.unwrap().secret.expose(),

@@ -1,6 +1,6 @@
 //! Deleting a secret, which a rollback undoes, and destroying one of its versions, which nothing undoes.
 
-use holdfast_client::{DestroyOptions, Entry, Key, Revision, Version};
+use holdfast_client::{DestroyOptions, Entry, Key, Revision, Version, kv::OverrideChoice};
 use maud::{Markup, html};
 
 use crate::{
@@ -10,7 +10,7 @@ use crate::{
         rights::KeyRights,
         seen_rollout,
         state::Console,
-        view::{Tone, field, keys, warnings},
+        view::{Tone, field, keys, select, warnings},
     },
     error::CommandError,
     output::Output,
@@ -71,6 +71,8 @@ pub(in crate::console::pages) async fn confirm(console: &Console, request: &Requ
             }
             (warnings(output))
             (seen_rollout::field(rollout))
+            p { "An override for a node or a role may have the same value. To compare them, you must be allowed to reveal both." }
+            (select("Overrides", "overrides", Some("destroy those with the same value"), &[DESTROY_ALL, KEEP_ALL], ""))
             (field("Note for the history, not encrypted", "note", "", "Why is it destroyed?"))
             div.actions {
                 button.danger { "Destroy" }
@@ -101,11 +103,24 @@ async fn destroy_version(
         revision: Some(revision),
         note: request.text("note"),
     };
+    let overrides = match request.text("overrides").as_str() {
+        DESTROY_ALL => OverrideChoice::Destroy,
+        KEEP_ALL => OverrideChoice::Keep,
+        _ => OverrideChoice::SameValue,
+    };
     let secrets = console.client.secrets();
-    secrets.destroy(key.clone(), options).await?;
-    Ok(Tone::Good.message(format!(
+    let destroyed = secrets.destroy_with_overrides(key.clone(), options, overrides);
+    let destroyed = destroyed.await?;
+    let mut result = format!(
         "The version of revision {revision} was destroyed. Backups made earlier still contain it."
-    )))
+    );
+    for key in &destroyed.destroyed_overrides {
+        result += &format!(" It was also destroyed in the override {key}.");
+    }
+    for key in &destroyed.kept_overrides {
+        result += &format!(" The override {key} stays.");
+    }
+    Ok(Tone::Good.message(result))
 }
 
 async fn may_be_current(
@@ -130,3 +145,6 @@ fn revision(request: &Request) -> Result<Revision, CommandError> {
 fn link(key: &Key, revision: Revision) -> Link {
     Link::key("secrets-destroy", key).with("revision", revision.to_string())
 }
+
+const DESTROY_ALL: &str = "destroy all";
+const KEEP_ALL: &str = "keep all";
