@@ -30,21 +30,15 @@ impl Release {
         files
     }
 
-    /// The one whose nodes and clients must work with those of this workspace.
+    /// The only one whose nodes and clients work with those of this workspace.
     pub fn previous() -> Self {
         Self(PREVIOUS.to_owned())
     }
 
-    /// The oldest one whose nodes get entries from these, until the cluster has the newest version.
-    pub fn oldest_peer() -> Self {
-        Self(OLDEST_PEER.to_owned())
-    }
-
     /// Those whose nodes must all stop for an upgrade.
-    pub fn before_oldest_peer() -> Vec<Self> {
-        let mut all = Self::all();
-        all.retain(|release| ![PREVIOUS, OLDEST_PEER].contains(&&*release.0));
-        all
+    pub fn before_previous() -> Vec<Self> {
+        let all = Self::all().into_iter();
+        all.filter(|release| release.0 != PREVIOUS).collect()
     }
 
     /// Its version number.
@@ -82,5 +76,4 @@ pub fn prerelease_folder() -> PathBuf {
 }
 
 const PREVIOUS: &str = "164e32fa";
-const OLDEST_PEER: &str = "b953e546";
 const PRERELEASE: &str = "prerelease";

@@ -1,8 +1,8 @@
-//! Nodes of the releases before the oldest peer take no part in a cluster with these nodes. After an upgrade, neither does that one.
+//! Nodes of the releases before the previous one take no part in a cluster with these nodes. After an upgrade, neither does that one.
 //!
 //! `operation.rs` mixes these nodes with those of the previous release.
 
-use std::{collections::BTreeMap, fs, path::PathBuf, time::Duration};
+use std::{collections::BTreeMap, fs, path::PathBuf, process::Command, time::Duration};
 
 use holdfast_tests::{
     harness::{Cluster, ClusterOptions, wait},
@@ -13,7 +13,7 @@ use holdfast_tests::{
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "nightly: builds earlier releases"]
 async fn a_node_does_not_start_beside_older_ones_and_keeps_its_folder() {
-    for release in Release::before_oldest_peer() {
+    for release in Release::before_previous() {
         eprintln!("upgrading one node of {release:?}");
         let mut cluster = start(&release).await;
         cluster.stop(2).unwrap();
@@ -40,7 +40,7 @@ async fn a_node_does_not_start_beside_older_ones_and_keeps_its_folder() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "nightly: builds earlier releases"]
 async fn an_older_node_that_returns_gets_no_entries_and_is_reported() {
-    for release in Release::before_oldest_peer() {
+    for release in Release::before_previous() {
         eprintln!("leaving one node at {release:?}");
         let mut cluster = start(&release).await;
         restart_with_upgraded(&mut cluster, &release, 2).await;
@@ -90,48 +90,31 @@ async fn a_node_takes_no_entries_from_an_older_majority() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "nightly: builds earlier releases"]
-async fn the_oldest_peer_does_not_return_to_an_upgraded_cluster() {
-    let release = Release::oldest_peer();
+async fn the_previous_release_does_not_return_to_an_upgraded_cluster() {
+    let release = Release::previous();
     let mut cluster = start(&release).await;
+    let (data, copy) = (cluster.dir(2).join("data"), cluster.folder().join("copy"));
+    cluster.stop(2).unwrap();
+    let copied = Command::new("cp").arg("-a").args([&data, &copy]).status();
+    assert!(copied.unwrap().success());
+    cluster.run(2).unwrap();
     cluster.upgrade_together().unwrap();
     wait::until_upgraded(&cluster).await.unwrap();
-    cluster.stop(2).unwrap();
-    cluster.use_program(release.program("kvd"));
-    cluster.run(2).unwrap();
-    assert!(!cluster.process(2).wait(TIMEOUT).unwrap().success());
-    let log = fs::read_to_string(cluster.log(2)).unwrap();
-    assert!(log.contains("run the newer kvd"), "{log}");
 
-    // As after a return to a copy of the folder.
-    let path = cluster.dir(2).join("node.toml");
-    let settings = fs::read_to_string(&path).unwrap();
-    fs::write(&path, settings.replace("format = 2", "format = 1")).unwrap();
-    cluster.kill(2);
+    // A return to a copy of the data, which the older program can still open.
+    cluster.stop(2).unwrap();
+    fs::remove_dir_all(&data).unwrap();
+    fs::rename(&copy, &data).unwrap();
+    cluster.use_program(release.program("kvd"));
     cluster.run(2).unwrap();
     let admin = Operator::of(&cluster);
     let is_reported = || async {
         let finding = admin.finding("node-down").await?.to_string();
-        finding.contains("n3: it runs 0.2.4").then_some(())
+        finding.contains("n3: it runs 0.3.0").then_some(())
     };
     wait::until("a finding", TIMEOUT, is_reported)
         .await
         .unwrap();
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "nightly: builds earlier releases"]
-async fn a_rule_from_before_the_upgrade_covers_what_it_says_or_is_refused() {
-    let mut cluster = start(&Release::oldest_peer()).await;
-    let admin = Operator::of(&cluster);
-    for command in ["role set shop", "role create shop", "grant add shop"] {
-        let refused = admin.run(&format!("{command} --allow read:shop")).await;
-        refused.fails(1, &["finish the upgrade"]);
-    }
-    admin.ok("grant add shop --allow read:shop*").await;
-    admin.ok("can shop read shopping/a").await;
-    cluster.upgrade_together().unwrap();
-    wait::until_upgraded(&cluster).await.unwrap();
-    admin.ok("can shop read shopping/a").await;
 }
 
 /// Three nodes of a release, with one key.

@@ -1,15 +1,11 @@
-//! Settings while the versions of a program, or of the cluster's nodes, differ.
+//! Settings while the versions of a program differ.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
-use holdfast_client::{
-    Client, Config, ForgetOptions, Key, Operation, Reason, SaveError, Secret, Transaction,
-    WriteError,
-};
+use holdfast_client::{Client, Config, ForgetOptions, Reason, SaveError, Secret, WriteError};
 use holdfast_tests::{
-    harness::{Cluster, ClusterOptions, wait},
+    harness::{Cluster, wait},
     recovery,
-    releases::Release,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, de::DeserializeOwned};
@@ -76,45 +72,6 @@ async fn a_plain_value_is_encrypted_once_every_instance_reads_a_secret() {
     });
     encrypted.await.unwrap();
     assert_eq!(new.load().value.expose(), "LIC-1");
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "nightly: builds earlier releases"]
-async fn large_saves_wait_for_the_upgrade_of_the_last_node() {
-    let options = ClusterOptions {
-        program: Some(Release("b953e546".to_owned()).program("kvd")),
-        ..ClusterOptions::default()
-    };
-    let mut cluster = Cluster::start_with(options).await.unwrap();
-    cluster.upgrade();
-    cluster.stop(0).unwrap();
-    cluster.run(0).unwrap();
-    let fill = async |client: &Client, keys: usize| {
-        let config = client.config::<BTreeMap<String, u8>>("app/");
-        let config = config.allow_empty_start().open().await.unwrap();
-        let entries = (0..keys).map(|it| (it.to_string(), 1)).collect();
-        edit(&config, |it| *it = entries).await
-    };
-    let deletions = (0..513).map(|it| Operation::delete(&Key::new(format!("k{it}")).unwrap()));
-    let large = deletions.fold(Transaction::new(), Transaction::then);
-    for node in [0, 1] {
-        let client = cluster.client_of(node).unwrap();
-        fill(&client, 511).await.unwrap();
-        let error = fill(&client, 512).await.unwrap_err().to_string();
-        assert!(
-            error.contains("511 until all nodes are upgraded"),
-            "{error}"
-        );
-        let error = client.transact(large.clone(), "").await.unwrap_err();
-        assert!(error.to_string().contains("512"), "{error}");
-    }
-    cluster.wait_until_converged().await.unwrap();
-
-    cluster.upgrade_together().unwrap();
-    wait::until_upgraded(&cluster).await.unwrap();
-    let client = cluster.client().await.unwrap();
-    fill(&client, 2_000).await.unwrap();
-    client.transact(large, "").await.unwrap();
 }
 
 async fn with_plain_value() -> (Cluster, Client) {

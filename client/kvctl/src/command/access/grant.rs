@@ -75,7 +75,6 @@ async fn extend_own_role(
         format!("own-{}", identity.trim_start_matches("client/")),
         client.access(),
     );
-    let rules = super::role::for_cluster(client, rules).await?;
     super::role::warn_of_surprises(session, client, &rules).await;
     if !access.roles().await?.iter().any(|role| role.name == name) {
         access.create_role(&name, rules).await?;

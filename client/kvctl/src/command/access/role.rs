@@ -98,7 +98,7 @@ impl Role {
                 {
                     return Err(CommandError::exists("role", &name, "change"));
                 }
-                let rules = for_cluster(&client, rules.at_least_one()?).await?;
+                let rules = rules.at_least_one()?;
                 client.access().create_role(&name, rules.clone()).await?;
                 report_rules(session, &client, &name, &rules).await
             }
@@ -108,7 +108,7 @@ impl Role {
                 rules,
                 remove,
             } => {
-                let add = for_cluster(&client, rules.into_vec()).await?;
+                let add = rules.into_vec();
                 client.access().change_role(&name, &add, &remove).await?;
                 warn_of_surprises(session, &client, &add).await;
                 changed(session, &name, format!("{name} was changed"))
@@ -127,7 +127,6 @@ async fn set(
     name: &str,
     rules: Vec<Rule>,
 ) -> Result<(), CommandError> {
-    let rules = for_cluster(client, rules).await?;
     let roles = match client.access().roles().await {
         // The change is denied too, and the audit log is to record that attempt.
         Err(ReadError::Denied { .. }) => Vec::new(),
@@ -143,26 +142,6 @@ async fn set(
         }
     }
     report_rules(session, client, name, &rules).await
-}
-
-/// The rules as the cluster understands them. Until the upgrade from the previous release is complete, it reads each as a plain prefix.
-pub(super) async fn for_cluster(
-    client: &Client,
-    rules: Vec<Rule>,
-) -> Result<Vec<Rule>, CommandError> {
-    if client.cluster().info().await?.version != VERSION_WITH_PLAIN_PREFIXES {
-        return Ok(rules);
-    }
-    let as_prefix = |rule: Rule| {
-        if rule.names_key() || rule.has_literal_star() {
-            return Err(CommandError::failed(format!(
-                "`{rule}` would cover other keys than it names until every node is upgraded; nothing was changed, end the rule \
-                 with / for a folder or with its only * for all longer names, or finish the upgrade first"
-            )));
-        }
-        Ok(rule.without_final_star())
-    };
-    rules.into_iter().map(as_prefix).collect()
 }
 
 async fn report_rules(
@@ -265,5 +244,3 @@ fn deny(text: &str) -> Result<Rule, RuleError> {
         Ok(rule.without_final_star())
     }
 }
-
-const VERSION_WITH_PLAIN_PREFIXES: u32 = 4;

@@ -1,6 +1,6 @@
 //! Errors of forms. No message contains a value.
 
-use super::{FieldPath, store::MAX_CHANGES};
+use super::FieldPath;
 use crate::{ConfigError, FieldError, ReadError, WriteError};
 
 /// Why a form could not be made or saved.
@@ -19,11 +19,12 @@ pub enum SaveError {
     #[error("{0}; nothing was saved")]
     Field(FieldError),
     /// The save writes and deletes more keys than fit into one transaction.
-    #[error("{}", too_many_keys(*keys, *max))]
+    #[error(
+        "the save changes {keys} keys, but can change only {max}; nothing was saved, make the change in several steps"
+    )]
     #[non_exhaustive]
     TooManyKeys {
-        /// The number of keys that the save writes and deletes. With an older node, it can also be
-        /// the number of keys below the prefix, before or after the save.
+        /// The number of keys that the save writes and deletes.
         keys: usize,
         /// The largest number that is possible.
         max: usize,
@@ -51,17 +52,5 @@ impl SaveError {
 
     pub(super) fn at(field: &FieldPath, message: impl Into<String>) -> Self {
         Self::Field(FieldError::for_field(field, message))
-    }
-}
-
-fn too_many_keys(keys: usize, max: usize) -> String {
-    if max == MAX_CHANGES {
-        format!(
-            "the save changes {keys} keys, but can change only {max}; nothing was saved, make the change in several steps"
-        )
-    } else {
-        format!(
-            "the settings have {keys} keys, but a save can check only {max} until all nodes are upgraded; nothing was saved"
-        )
     }
 }
