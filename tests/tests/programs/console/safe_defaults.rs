@@ -143,7 +143,7 @@ async fn a_new_setting_is_encrypted_typed_or_refused() {
 
     for (key, why) in [
         ("a/port@web3", "would override no setting"),
-        ("a/password@node:n1", "is a secret"),
+        ("a/password@node:n1", "overrides the secret"),
     ] {
         for page in ["review", "save"] {
             let refused = forms.post(page, &form(key, "1&store=plaintext"));
