@@ -82,24 +82,30 @@ impl RangeWrite {
             let planned = history::on_blocking_thread(move || {
                 let state = node.replica.store().view();
                 let (plan, found) = plan(&state)?;
-                let batches = write.batches(plan, state.revision())?;
+                let revision = state.revision();
+                let batches = write.batches(plan, revision)?;
                 if batches.len() > 1 {
                     rehearse_all(&node, state, &batches)?;
                 }
-                Ok((batches, found))
+                Ok((batches, found, revision))
             });
-            let (batches, found) = match planned.await {
+            let (batches, found, revision) = match planned.await {
                 Err(status) if Reason::KeyringClosed.is_of(&status) => {
                     pause(keyring_deadline, status).await?;
                     continue;
                 }
                 planned => planned?,
             };
+            // A key may have become a secret since the plan was made. The next plan encrypts its value.
+            let is_outdated = |status: &Status| {
+                let has_changed = || context.read(State::revision) > revision;
+                Reason::Conflict.is_of(status) || (Reason::IsSecret.is_of(status) && has_changed())
+            };
             match write_all(context, batches, deadline).await {
                 // A new epoch started, or a secret was written, after it was encrypted. Nothing remains of
                 // such an attempt.
                 Err(status) if Reason::Reseal.is_of(&status) => pause(deadline, status).await?,
-                Err(status) if Reason::Conflict.is_of(&status) && Instant::now() < deadline => {
+                Err(status) if is_outdated(&status) && Instant::now() < deadline => {
                     // Only the first attempt uses the caller's request id, so that a repeated call receives its result.
                     // Later attempts need none, because each applies only to its own snapshot.
                     self.request = None;
