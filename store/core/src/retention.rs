@@ -12,7 +12,7 @@
 //! raised instead.
 
 use bytes::Bytes;
-use holdfast_proto::{Key, KeyRange, Timestamp, limits, v1};
+use holdfast_proto::{Key, KeyRange, Revision, Timestamp, ValueKind, limits, v1};
 use imbl::OrdMap;
 
 use crate::{
@@ -244,10 +244,27 @@ pub(crate) fn forget_plain(state: &mut State, key: &Key, effects: &mut Effects) 
     if let Some(replaced_by) = state.keys.replaced_by(key.as_bytes(), newest) {
         state.recent.conceal(key, replaced_by);
     }
-    while state.keys.versions(key.as_bytes()).next().is_some()
-        && state.keys.lone_deletion(key).is_none()
-    {
+    let first_kept = first_unforgotten(state, key);
+    let has_older = |state: &State| {
+        let mut versions = state.keys.versions(key.as_bytes());
+        versions
+            .next()
+            .is_some_and(|meta| Some(meta.revision) < first_kept)
+    };
+    while has_older(state) {
         prune_version(state, key, true, effects);
+    }
+}
+
+/// The current version of a key, or its deletion. A deleted secret stays too, because its destruction keeps plaintext away.
+fn first_unforgotten(state: &State, key: &Key) -> Option<Revision> {
+    match &state.history(key.as_bytes())[..] {
+        [newest, deleted, ..]
+            if newest.is_deletion() && deleted.kind == Some(ValueKind::Sealed) =>
+        {
+            Some(deleted.revision)
+        }
+        versions => Some(versions.first()?.revision),
     }
 }
 
