@@ -1,13 +1,13 @@
 //! Which versions are served as secrets.
 //!
 //! A plain version that a secret has followed is served as a secret, because it may be the same password. For an override or a
-//! staged value, that may also be a secret of its setting. The rule is derived from the history, so it stores and erases nothing.
+//! staged value, that may also be a secret that its setting had then or later. The rule is derived from the history, so it stores and erases nothing.
 //! It never applies to a current version, and no command depends on it.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use holdfast_proto::{Key, Value, ValueKind};
+use holdfast_proto::{Key, Revision, Value, ValueKind};
 
 use crate::{
     Digest, State,
@@ -22,7 +22,7 @@ impl State {
         version.kind == Some(ValueKind::Sealed) || self.is_concealed(key, version)
     }
 
-    /// Whether a version is plain, and a secret has followed it.
+    /// Whether a version is plain, and served as a secret.
     pub fn is_concealed(&self, key: &Key, version: &VersionMeta) -> bool {
         if matches!(version.kind, None | Some(ValueKind::Sealed)) {
             return false;
@@ -30,7 +30,15 @@ impl State {
         let (key, revision) = (key.as_bytes(), version.revision);
         let is_followed = |key: &[u8]| self.newest_secret(key) > revision.get();
         let is_current = || self.get(key).is_some_and(|it| it.meta.revision == revision);
-        secrecy::with_settings(key).any(is_followed) && !is_current()
+        let is_near_secret = |key: &[u8]| is_followed(key) || self.was_secret(key, revision);
+        secrecy::with_settings(key).any(is_near_secret) && !is_current()
+    }
+
+    fn was_secret(&self, key: &[u8], at: Revision) -> bool {
+        let current = self.get(key).map(|entry| &entry.meta);
+        let current = current.filter(|meta| meta.revision <= at);
+        let then = current.or_else(|| self.keys.older_at(key, at.get()));
+        then.is_some_and(|meta| meta.kind == Some(ValueKind::Sealed))
     }
 
     /// Whether two versions of a key are known to have the same value. Otherwise a writer could test guesses of a concealed one.

@@ -77,7 +77,17 @@ async fn a_destruction_compares_overrides_only_for_a_caller_who_may_reveal() {
     admin
         .ok("put a/pin@node:plain 1234 --replace-secret --type text")
         .await;
+    let proposed = vec![(Key::new("a/pin@role:late").unwrap(), "1234".into())];
+    let changes = client.changes();
+    let proposal = changes.propose_with_secrets("a/", Vec::new(), proposed, "");
+    let proposal = proposal.await.unwrap().to_string().replace("changes/", "");
     let destroyed = admin.run("secret destroy a/pin --yes").await;
+    let approved = admin
+        .run(&format!("change approve {proposal} --emergency test"))
+        .await;
+    approved.fails(1, &["destroyed"]);
+    let history = admin.run("history a/pin@node:plain").await;
+    assert!(!history.stdout.contains("1234"), "{history:?}");
     for words in ["override a/pin@node:same", "a/pin@node:other stays"] {
         assert!(destroyed.stderr.contains(words), "{destroyed:?}");
     }

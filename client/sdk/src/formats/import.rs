@@ -93,6 +93,7 @@ pub async fn compare(
         }
     }
     let mut plan = comparison.finish();
+    leave_destroyed_secrets(client, prefix, &mut plan).await?;
     // They belong to secrets, which stay, too.
     let markers = plan.changes().iter().map(|change| change.key.clone());
     let markers = markers.filter(|key| escrow::marked(key.as_bytes()).is_some());
@@ -122,6 +123,22 @@ pub async fn compare(
         plan.keep(&records);
     }
     Ok(plan)
+}
+
+/// Templates have an empty value for each secret. Writing it would end the protection of a destroyed one.
+async fn leave_destroyed_secrets(
+    client: &Client,
+    prefix: &str,
+    plan: &mut ImportPlan,
+) -> Result<(), ImportError> {
+    let mut empty = BTreeSet::from_iter(plan.new_empty_keys().cloned());
+    if !empty.is_empty() {
+        let destroyed = client.destroyed_secrets(KeyRange::prefix(import_prefix(prefix)));
+        let destroyed = BTreeSet::from_iter(destroyed.await?);
+        empty.retain(|key| destroyed.contains(key));
+        plan.leave_out(&empty);
+    }
+    Ok(())
 }
 
 impl ImportPlan {

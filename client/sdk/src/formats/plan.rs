@@ -92,6 +92,19 @@ impl ImportPlan {
         self.kept += before - self.changes.len();
     }
 
+    /// The keys that it creates with an empty value.
+    pub(super) fn new_empty_keys(&self) -> impl Iterator<Item = &Key> {
+        let is_empty = |value: &Value| value.size() == 0;
+        let new = self.changes.iter().filter(|it| it.before.is_none());
+        new.filter(move |it| it.after.as_ref().is_some_and(is_empty))
+            .map(|it| &it.key)
+    }
+
+    /// Takes the changes of these keys out of the plan.
+    pub(super) fn leave_out(&mut self, keys: &BTreeSet<Key>) {
+        self.changes.retain(|change| !keys.contains(&change.key));
+    }
+
     /// Adds secrets that the import writes in the same transactions. They replace what the plan has
     /// for their keys. Keys with a lease stay as they are.
     ///
@@ -190,10 +203,6 @@ impl Change {
 
     pub(super) fn operation(&self) -> Operation {
         match &self.after {
-            // An empty value hides nothing, so a file may have one for a secret that was destroyed.
-            Some(value) if value.size() == 0 && self.before.is_none() => {
-                Operation::put(&self.key, value.clone()).replacing_secret()
-            }
             Some(value) => Operation::put(&self.key, value.clone()),
             None => Operation::delete(&self.key),
         }

@@ -21,7 +21,13 @@ pub(super) async fn forget(
     deadline: Instant,
 ) -> Result<v1::ForgetHistoryResponse, Status> {
     let key = convert::key(request.key)?;
-    cluster_version::require(context, 6, "forgetting a history", deadline).await?;
+    cluster_version::require(
+        context,
+        FORGETS_FROM_VERSION,
+        "forgetting a history",
+        deadline,
+    )
+    .await?;
     if context.read(|state| state.secrecy(key.as_bytes()).is_none()) {
         return Err(Reason::NotPossible.status(format!(
             "{key} is no secret; nothing was changed; use `kvctl secret put --forget-history`"
@@ -78,3 +84,6 @@ fn with_plain_versions(state: &State, key: &Key) -> Vec<Key> {
     let plain = all.filter(|it| state.newest_older_plain(it.as_bytes()).is_some());
     plain.cloned().collect()
 }
+
+/// The cluster version with [`Body::ForgetPlain`].
+pub(super) const FORGETS_FROM_VERSION: u32 = 6;

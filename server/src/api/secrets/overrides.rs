@@ -9,22 +9,28 @@ use futures::future::try_join_all;
 use holdfast_core::{State, VersionId};
 use holdfast_kernel::{
     access::{Caller, Permit},
-    admission::{Change, Failure, Write, review::with_remark},
+    admission::{Body, Change, Failure, Write, review::with_remark},
     api::{history::on_blocking_thread, range_write::as_secret},
     audit::{Entry, action},
     context::NodeContext,
     keyring::envelopes,
     status::Reason,
 };
-use holdfast_model::transaction::{Condition, Operation, Transaction};
+use holdfast_model::{
+    proposal::ProposedChange,
+    secret::final_key,
+    transaction::{Condition, Operation, Transaction},
+};
 use holdfast_proto::{
-    Key, KeyRange, ValueKind, overrides,
+    Key, KeyRange, ValueKind,
+    log::v1 as log,
+    overrides,
     v1::{self, OverrideChoice},
 };
 use holdfast_seal::SecretBytes;
 use tonic::Status;
 
-use super::staged;
+use super::{forget::FORGETS_FROM_VERSION, staged};
 
 /// The versions of overrides that end with a secret.
 #[derive(Default)]
@@ -45,9 +51,7 @@ pub(super) async fn plan(
 ) -> Result<Plan, Status> {
     let state = context.replica.store().view();
     let permit = caller.permit(&state);
-    let near = state.known_keys(&overrides::range_of(key.as_bytes()));
-    let all = near.filter(|it| overrides::setting_of(it.as_bytes()) == Some(key.as_bytes()));
-    let candidates = Vec::from_iter(all.flat_map(|it| readable_versions(&state, it)));
+    let candidates = candidates(&state, key);
     let mut doomed = readable_versions(&state, key);
     doomed.retain(|id| state.wrap(key.as_bytes(), id.revision).is_some());
     doomed.retain(|id| request.revision == 0 || id.revision.get() == request.revision);
@@ -72,14 +76,15 @@ pub(super) async fn plan(
     }
 
     let may_know = |key: &&Key| permit.list(&KeyRange::single(key)).is_ok() || may_reveal(key);
-    let destroyed = BTreeSet::from_iter(versions.iter().map(|id| &id.key));
+    let overrides = versions.iter().map(|id| final_key(id.key.as_bytes()));
+    let destroyed = BTreeSet::from_iter(overrides.flat_map(Key::new));
     let kept = state.overrides_of(key.as_bytes()).filter(|(key, entry)| {
         let is_current = |id: &VersionId| id.key == **key && id.revision == entry.meta.revision;
         !versions.iter().any(is_current)
     });
     Ok(Plan {
         destroyed: destroyed
-            .into_iter()
+            .iter()
             .filter(may_know)
             .map(Key::to_bytes)
             .collect(),
@@ -123,9 +128,32 @@ impl Plan {
                     if refusal.reason == holdfast_core::Reason::KeyMissing => {}
                 written => drop(written?),
             }
+            // A plain version has no key to destroy, so it has to leave the history.
+            if !is_secret && context.read(State::cluster_version) >= FORGETS_FROM_VERSION {
+                let body = Body::ForgetPlain(log::ForgetPlain {
+                    keys: vec![key.to_bytes()],
+                });
+                context.propose_own(body, deadline).await?;
+            }
         }
         Ok(!self.versions.is_empty())
     }
+}
+
+/// The versions of the overrides of a key, also those that wait in a proposal or a rollout.
+fn candidates(state: &State, key: &Key) -> Vec<VersionId> {
+    let proposed = [ProposedChange::PREFIX.as_bytes(), key.as_bytes()].concat();
+    let ranges = [key.as_bytes(), &proposed].map(overrides::range_of);
+    let near = ranges.iter().flat_map(|range| state.known_keys(range));
+    let all =
+        near.filter(|it| overrides::setting_of(final_key(it.as_bytes())) == Some(key.as_bytes()));
+    let mut versions = Vec::from_iter(all.flat_map(|it| readable_versions(state, it)));
+    // No rollout can end with a plain value for an override of a secret.
+    versions.retain(|VersionId { key, revision }| {
+        overrides::unstaged(key.as_bytes()).is_none()
+            || state.wrap(key.as_bytes(), *revision).is_some()
+    });
+    versions
 }
 
 /// The versions of a key that can be decrypted, and the current one if it is plain. Oldest first.

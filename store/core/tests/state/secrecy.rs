@@ -78,6 +78,15 @@ fn a_cluster_with_older_members_replays_by_the_earlier_rule() {
 }
 
 #[test]
+fn an_ended_override_is_a_secret_if_its_setting_was_one_then() {
+    let mut store = upgraded_store();
+    store.done(seal("a", 1, 1));
+    store.done(plain("a@node:n", true));
+    store.delete("a@node:n");
+    assert!(served_plaintext(&store.state).is_empty());
+}
+
+#[test]
 fn forgetting_a_deleted_key_takes_nothing_from_the_past_of_others() {
     let mut store = upgraded_store();
     store.put("other", "1");

@@ -169,6 +169,7 @@ async fn a_destroyed_secret_does_not_return_unasked_whatever_it_looks_like() {
     assert_eq!(forms.value("shop/MOTTO").await, None);
     fs::write(&path, "MOTTO=\n").unwrap();
     admin.ok(&import).await;
+    assert_eq!(forms.value("shop/MOTTO").await, None);
 
     // Others learn nothing about keys that they may not read.
     secrets.put("bank/PIN", "1234").await.unwrap();

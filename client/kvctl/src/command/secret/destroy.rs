@@ -1,7 +1,7 @@
 //! `secret destroy`: deletes the encryption keys of secret versions.
 
 use holdfast_client::{
-    Client, DestroyOptions, HistoryOptions, Key, Revision, Version,
+    Client, DestroyOptions, HistoryOptions, Key, KeyRange, RangeOptions, Revision, Version,
     kv::{Destroyed, OverrideChoice},
 };
 use serde_json::json;
@@ -64,6 +64,7 @@ impl Destroy {
             note: self.note.clone(),
         };
         let client = session.connect().await?;
+        self.check_nodes_reach_overrides(&client).await?;
         let secrets = client.secrets();
         let overrides = match self.overrides {
             None => OverrideChoice::SameValue,
@@ -74,6 +75,32 @@ impl Destroy {
         let destroyed = destroyed.await?;
         self.warn_of_leftovers(session, &client).await;
         self.report(session, &destroyed)
+    }
+
+    /// A node that is not upgraded yet would leave the overrides without a word.
+    async fn check_nodes_reach_overrides(&self, client: &Client) -> Result<(), CommandError> {
+        let info = client.cluster().info().await;
+        let is_upgraded = !info.is_ok_and(|info| info.version < VERSION_WITH_OVERRIDES);
+        if is_upgraded || matches!(self.overrides, Some(Overrides::Keep)) {
+            return Ok(());
+        }
+        let near = KeyRange::prefix([self.key.as_bytes(), b"@"].concat());
+        let options = RangeOptions {
+            keys_only: true,
+            ..RangeOptions::default()
+        };
+        if client
+            .range_all(near, options)
+            .await
+            .is_ok_and(|it| it.entries.is_empty())
+        {
+            return Ok(());
+        }
+        Err(CommandError::failed(format!(
+            "until all nodes are upgraded, this may leave the overrides of {}; nothing was destroyed. Add --overrides keep, and \
+             destroy each override by its own key",
+            self.key
+        )))
     }
 
     fn report(&self, session: &Session, destroyed: &Destroyed) -> Result<(), CommandError> {
@@ -153,3 +180,5 @@ impl Destroy {
         }
     }
 }
+
+const VERSION_WITH_OVERRIDES: u32 = 6;
