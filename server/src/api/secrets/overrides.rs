@@ -105,39 +105,56 @@ impl Plan {
         write: &Write,
         deadline: Instant,
     ) -> Result<bool, Failure> {
-        for VersionId { key, revision } in &self.versions {
-            let is_secret =
-                context.read(|state| state.sealed_version(key.as_bytes(), *revision).is_some());
-            let change = if is_secret {
-                Change::Destroy(key.clone(), revision.get(), v1::Intent::Ordinary)
-            } else {
-                let unchanged = Transaction::new().when(Condition::modified_at(key, *revision));
-                unchanged.then(Operation::delete(key)).into()
-            };
-            let write = Write {
-                change,
-                request: None,
-                // No schema prevents a destruction.
-                ignores_schemas: true,
-                ..write.clone()
-            };
-            staged::destroy_copies(context, &write, deadline).await?;
-            match context.write(write, deadline).await {
-                // Another request was faster.
-                Err(Failure::Refused(refusal))
-                    if refusal.reason == holdfast_core::Reason::KeyMissing => {}
-                written => drop(written?),
-            }
-            // A plain version has no key to destroy, so it has to leave the history.
-            if !is_secret && context.read(State::cluster_version) >= FORGETS_FROM_VERSION {
-                let body = Body::ForgetPlain(log::ForgetPlain {
-                    keys: vec![key.to_bytes()],
-                });
-                context.propose_own(body, deadline).await?;
-            }
+        let by_key = Vec::from_iter(self.versions.chunk_by(|one, other| one.key == other.key));
+        for keys in by_key.chunks(CONCURRENT_KEYS) {
+            let ending = keys
+                .iter()
+                .map(|versions| end(context, write, versions, deadline));
+            try_join_all(Vec::from_iter(ending)).await?;
         }
         Ok(!self.versions.is_empty())
     }
+}
+
+/// Ends versions of one key, in their order.
+async fn end(
+    context: &Arc<NodeContext>,
+    write: &Write,
+    versions: &[VersionId],
+    deadline: Instant,
+) -> Result<(), Failure> {
+    for VersionId { key, revision } in versions {
+        let is_secret =
+            context.read(|state| state.sealed_version(key.as_bytes(), *revision).is_some());
+        let change = if is_secret {
+            Change::Destroy(key.clone(), revision.get(), v1::Intent::Ordinary)
+        } else {
+            let unchanged = Transaction::new().when(Condition::modified_at(key, *revision));
+            unchanged.then(Operation::delete(key)).into()
+        };
+        let write = Write {
+            change,
+            request: None,
+            // No schema prevents a destruction.
+            ignores_schemas: true,
+            ..write.clone()
+        };
+        staged::destroy_copies(context, &write, deadline).await?;
+        match context.write(write, deadline).await {
+            // Another request was faster.
+            Err(Failure::Refused(refusal))
+                if refusal.reason == holdfast_core::Reason::KeyMissing => {}
+            written => drop(written?),
+        }
+        // A plain version has no key to destroy, so it has to leave the history.
+        if !is_secret && context.read(State::cluster_version) >= FORGETS_FROM_VERSION {
+            let body = Body::ForgetPlain(log::ForgetPlain {
+                keys: vec![key.to_bytes()],
+            });
+            context.propose_own(body, deadline).await?;
+        }
+    }
+    Ok(())
 }
 
 /// The versions of the overrides of a key, also those that wait in a proposal or a rollout.
@@ -221,3 +238,6 @@ fn must_choose(key: &Key) -> Status {
          destroyed; say whether they go or stay (in `kvctl`, with `--overrides destroy` or `--overrides keep`)"
     ))
 }
+
+/// Their writes share syncs of the log.
+const CONCURRENT_KEYS: usize = 64;
