@@ -45,6 +45,7 @@ pub mod layer;
 pub mod lease;
 pub mod lost_key;
 pub mod proposal;
+pub mod reader;
 pub mod record;
 pub mod renewal;
 pub mod report;
