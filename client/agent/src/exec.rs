@@ -1,10 +1,11 @@
 //! Runs a command with keys as environment variables.
 //!
-//! `environment` builds the variables; `watcher` follows their changes; `child` starts the command; `runner` combines
-//! these, and forwards signals; `report` reports to the fleet list.
+//! `environment` builds the variables; `watcher` follows their changes; `rejection` times the tries of those that have failed;
+//! `child` starts the command; `runner` combines these, and forwards signals; `report` reports to the fleet list.
 
 pub(crate) mod child;
 pub(crate) mod environment;
+mod rejection;
 pub(crate) mod report;
 pub(crate) mod runner;
 pub(crate) mod watcher;

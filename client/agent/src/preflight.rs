@@ -97,7 +97,7 @@ fn check_password_file(path: &Path) -> Result<(), String> {
     keystore::check_password(&password).map_err(|error| error.to_string())
 }
 
-/// Templates that do not parse, missing files, and users and groups that do not exist.
+/// Mistakes in templates, missing files, and users and groups that do not exist.
 fn check_set(set: &SetSettings) -> Vec<String> {
     let mut problems = Vec::new();
     // Other errors are those of the sandbox, the rights or the owner, which have better messages.

@@ -133,7 +133,7 @@ pub(crate) fn variables(
     env::variables(&mut reader, prefixes, allowed, env::Names::Both)
 }
 
-/// Checks the syntax of a template.
+/// Checks the syntax of a template, and the names of its filters and tests.
 pub(crate) fn check(template: &Path) -> Result<(), RenderError> {
     template::check(template)
 }

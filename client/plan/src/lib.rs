@@ -16,6 +16,8 @@
 //! 5. **What a package manager writes or deletes is not captured.** See `set::edits`.
 //! 6. **A spare is ready only if it has no unpublished edits and passes the check.** See `service::readiness`.
 //!
+//! Rule 2 has a limit: a set never goes back to a secret that is older than the last one that has worked. See `set::secrets`.
+//!
 //! Invariants:
 //!
 //! 1. An event only changes the state. The effects follow from the state, so no order of events can lose one.

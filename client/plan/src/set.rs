@@ -2,7 +2,7 @@
 //!
 //! | part | decides |
 //! |---|---|
-//! | `versions`, with `newest`, `shelf` and `follower` | which files belong on the disk |
+//! | `versions`, with `newest`, `shelf`, `secrets` and `follower` | which files belong on the disk |
 //! | `uptake`, with `loading`, `probation` and `monitor` | how the service gets them, and whether they work |
 //! | `edits` | what is captured, reported or set aside |
 //! | `agenda` and `outcome` | which task is next, and what its result means |
@@ -26,6 +26,7 @@ mod recovery;
 mod report;
 mod rules;
 mod search;
+mod secrets;
 mod shelf;
 mod task;
 mod turns;
@@ -42,6 +43,7 @@ use self::{
     monitor::Monitor,
     newest::Newest,
     probation::{Probation, Subject},
+    secrets::Secrets,
     shelf::Shelf,
     uptake::Uptake,
     versions::{Versions, Wanted},
@@ -288,6 +290,7 @@ impl Set {
             has_recent_change: self.uptake.has_recent_change,
             kept: self.versions.shelf.kept.clone(),
             last_stored: self.versions.last_stored,
+            worked_secret: self.versions.secrets.worked,
             search: self.versions.search.clone(),
             edits: self.edits.memory.clone(),
         }
@@ -314,6 +317,7 @@ impl Set {
         }
         self.versions.review_search();
         recovery::review(self, clock);
+        secrets::review(self, clock);
         let is_at_rest = matches!(self.versions.search, Search::Settled | Search::Rejected(..));
         if self.is_spare() || (is_at_rest && self.works()) {
             self.edits.leave_aside();

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, fs, path::PathBuf};
 
 use holdfast_client::Client;
 use holdfast_tests::{
-    harness::{Agent, Cluster, http, ports, wait},
+    harness::{Agent, Cluster, binaries, http, ports, program::run, wait},
     operator::Operator,
     recovery,
 };
@@ -307,6 +307,79 @@ async fn a_destroyed_or_denied_secret_does_not_return() {
             .unwrap();
         assert_eq!(node.agent.read("app/current/password"), "");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_failing_hook_gets_no_password_that_is_destroyed_or_older_than_the_last_good_one() {
+    let settings = APP.replace(
+        "cd @DIR@;",
+        "cd @DIR@; echo $(cat app/current/password) >>used;",
+    );
+    let node = Node::start(&settings).await;
+    let store = async |password| {
+        node.client
+            .secrets()
+            .put("app/password", password)
+            .await
+            .unwrap();
+        node.client
+            .get("app/password")
+            .await
+            .unwrap()
+            .unwrap()
+            .entry
+            .modified
+    };
+    store("second").await;
+    until("the second state", || node.good_files("mark").len() == 2).await;
+    let third = store("third").await;
+    until("the third state", || node.good_files("mark").len() == 3).await;
+
+    node.agent.write("stopped", "").unwrap();
+    node.agent.write("used", "").unwrap();
+    store("fourth").await;
+    let used = || Vec::from_iter(node.agent.read("used").lines().map(str::to_owned));
+    until("the end of the search", || used().len() >= 3).await;
+    assert_eq!(used()[..3], ["fourth", "third", "fourth"]);
+
+    let destroy = format!("secret destroy app/password --revision {third} --yes");
+    node.operator.ok(&destroy).await;
+    store("fifth").await;
+    let since_destruction = || Vec::from_iter(used().into_iter().skip_while(|it| it != "fifth"));
+    until("the next attempt", || since_destruction().len() >= 2).await;
+    assert_eq!(since_destruction()[..2], ["fifth", "fifth"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_template_escapes_a_password_for_a_url_and_the_check_finds_a_typo() {
+    let settings = APP.replace(
+        r#"format = "raw", key = "app/port""#,
+        r#"template = "port.j2""#,
+    );
+    let node = Node::start(&settings).await;
+    let template = "postgres://app:{{ secret('app/password') | urlencode }}@db/shop";
+    node.agent.write("port.j2", template).unwrap();
+    node.client
+        .secrets()
+        .put("app/password", "p@ss/w#rd")
+        .await
+        .unwrap();
+    node.until_port("postgres://app:p%40ss%2Fw%23rd@db/shop")
+        .await;
+
+    node.agent
+        .write("port.j2", &template.replace("urlencode", "url_encode"))
+        .unwrap();
+    let mut check = tokio::process::Command::new(binaries::kvagent());
+    let output = run(check.args(["check", "--config"]).arg(node.agent.config())).await;
+    assert_eq!(output.code, Some(1));
+    assert!(
+        output
+            .stderr
+            .contains("line 1: the filter url_encode is unknown"),
+        "{}",
+        output.stderr
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

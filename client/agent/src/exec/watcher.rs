@@ -14,7 +14,10 @@ use tokio::{
     time::{sleep, sleep_until},
 };
 
-use super::environment::{Environment, EnvironmentError};
+use super::{
+    environment::{Environment, EnvironmentError},
+    rejection::Rejection,
+};
 use crate::{
     error::chain,
     values::{Feed, MirrorPool, Values},
@@ -29,8 +32,7 @@ pub(crate) struct EnvironmentWatcher {
     allowed: Vec<String>,
     settle: Duration,
     last_good: LastGood,
-    /// The variables with which the command has failed, and how.
-    failed: Option<(Arc<Environment>, String)>,
+    rejection: Option<Rejection>,
 }
 
 /// How the command has done with some variables.
@@ -78,7 +80,7 @@ impl EnvironmentWatcher {
             allowed,
             settle,
             last_good,
-            failed: None,
+            rejection: None,
         };
         let (error, offered) = match this.newest().await {
             Ok((environment, problem)) => {
@@ -114,12 +116,13 @@ impl EnvironmentWatcher {
             let state = match self.newest().await {
                 Ok((environment, problem)) => {
                     if self.may_be_corrected(&current, &environment).await {
-                        self.failed = None;
+                        self.rejection = None;
                     }
-                    match &self.failed {
-                        Some((_, why)) => EnvironmentState {
+                    self.retry_if_due().await;
+                    match self.rejection.as_ref().filter(|it| it.is_in_force()) {
+                        Some(rejection) => EnvironmentState {
                             offered: environment.revision(),
-                            ..self.state(current, Some(why.clone()))
+                            ..self.state(current, Some(rejection.why.clone()))
                         },
                         None => self.state(environment, problem.or_else(|| self.feed.problem())),
                     }
@@ -131,16 +134,33 @@ impl EnvironmentWatcher {
             };
             sender.send_replace(state);
         }
+        // A short command ends before the regular review.
+        self.review().await;
     }
 
     /// Whether to stop a command that has fallen back, for the newest variables. Without a way back, they must differ in
     /// what has made it fail.
     async fn may_be_corrected(&mut self, current: &Environment, newest: &Environment) -> bool {
-        let Some((failed, _)) = &self.failed else {
+        let Some(rejection) = &self.rejection else {
             return false;
         };
+        let failed = &rejection.environment;
         !failed.has_same_variables(newest)
             && (!newest.includes_changes(current, failed) || self.build_last_good().await.is_some())
+    }
+
+    /// A command without a way back is not stopped for variables that have failed.
+    async fn retry_if_due(&mut self) {
+        let Some(mut rejection) = self.rejection.take_if(|it| it.is_retry_due()) else {
+            return;
+        };
+        if self.build_last_good().await.is_some() {
+            tracing::info!("trying the rejected variables again");
+            rejection.begin_retry();
+        } else {
+            rejection.skip_retry();
+        }
+        self.rejection = Some(rejection);
     }
 
     /// Follows the verdicts until the variables should be built again. Returns `false` at the end.
@@ -178,8 +198,15 @@ impl EnvironmentWatcher {
     }
 
     async fn keep(&mut self, environment: &Environment) {
+        self.rejection
+            .take_if(|it| it.environment.has_same_variables(environment));
         self.last_good.keep(environment.state().clone()).await;
         // A secret may have been destroyed while the command ran.
+        self.review().await;
+    }
+
+    /// Removes what the cluster has withdrawn from the last good state.
+    async fn review(&mut self) {
         self.last_good
             .state(&self.feed.mirrors(&self.prefixes))
             .await;
@@ -204,7 +231,7 @@ impl EnvironmentWatcher {
             offered: failed.revision(),
             ..self.state(good, Some(why.clone()))
         });
-        self.failed = Some((failed, why));
+        self.rejection = Some(Rejection::new(failed, why, self.rejection.take()));
         true
     }
 

@@ -272,11 +272,14 @@ impl Source {
                 .certificate
                 .as_ref()
                 .is_some_and(|it| !it.decrypts.is_empty());
+            // An earlier certificate stays valid until it expires or is revoked.
+            let secret = desired.secrets.values().max().copied();
             let files = Files {
                 digest: digest_of(&desired.digest),
                 since: values.since(),
                 revision: values.revision,
                 templates: values.templates.templates().digest(),
+                secret: secret.filter(|_| settings.certificate.is_none()),
                 is_staged: values.is_staged,
                 is_irreversible: is_trust || decrypts || values.has_trust_or_decryption_keys(),
             };

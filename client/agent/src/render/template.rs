@@ -2,6 +2,7 @@
 //!
 //! Templates cannot run programs, read files outside their folder or the time, or run without limit.
 
+mod check;
 mod filters;
 mod functions;
 mod secret_value;
@@ -41,7 +42,6 @@ pub(super) fn render(
         let (folder, values) = (folder.to_owned(), Arc::clone(values));
         environment.set_loader(move |name| include(&values.templates, &folder, name));
     }
-    filters::add(&mut environment);
     functions::add(&mut environment, &scope, set);
     let failed = |error: &Error| RenderError::Template {
         path: path.to_owned(),
@@ -62,14 +62,17 @@ pub(super) fn render(
     })
 }
 
-/// Checks the syntax.
+/// Checks the syntax, and the names of filters and tests.
 pub(super) fn check(path: &Path) -> Result<(), RenderError> {
-    let source = read(&TemplateReader::default(), path)?;
-    let environment = environment();
-    let parsed = environment.template_from_named_str(NAME, &source);
-    parsed.map(drop).map_err(|error| RenderError::Template {
+    let reader = TemplateReader::default();
+    let source = read(&reader, path)?;
+    let mut environment = environment();
+    if let Some(folder) = path.parent().map(Path::to_owned) {
+        environment.set_loader(move |name| include(&reader, &folder, name));
+    }
+    check::check(&environment, &source).map_err(|why| RenderError::Template {
         path: path.to_owned(),
-        why: why(&error, &source, false),
+        why,
     })
 }
 
@@ -98,6 +101,7 @@ fn environment<'a>() -> Environment<'a> {
     if let Ok(syntax) = syntax {
         environment.set_syntax(syntax);
     }
+    filters::add(&mut environment);
     environment
 }
 
@@ -118,11 +122,7 @@ fn include(reader: &TemplateReader, folder: &Path, name: &str) -> Result<Option<
 
 /// The position and kind of an error. After a secret was read, details are left out because they may quote it.
 fn why(error: &Error, template: &str, has_read_secrets: bool) -> String {
-    let place = match (error.name(), error.line()) {
-        (Some(NAME) | None, Some(line)) => format!("line {line}: "),
-        (Some(name), Some(line)) => format!("line {line} of {name}: "),
-        _ => String::new(),
-    };
+    let place = place(error.name(), error.line());
     let source = std::error::Error::source(error);
     if let Some(lookup) = source.and_then(|it| it.downcast_ref::<LookupError>())
         && names_known_key(lookup, template)
@@ -139,6 +139,15 @@ fn why(error: &Error, template: &str, has_read_secrets: bool) -> String {
             why(source, template, has_read_secrets)
         ),
         None => format!("{place}{message}"),
+    }
+}
+
+/// The beginning of a message about a line of a template.
+fn place(template: Option<&str>, line: Option<usize>) -> String {
+    match (template, line) {
+        (Some(NAME) | None, Some(line)) => format!("line {line}: "),
+        (Some(name), Some(line)) => format!("line {line} of {name}: "),
+        _ => String::new(),
     }
 }
 

@@ -52,6 +52,14 @@ fn render_template(source: &str) -> Result<String, String> {
         .map_err(|error| error.to_string())
 }
 
+fn check_template(source: &str) -> Result<(), String> {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("t.j2");
+    std::fs::write(&path, source).unwrap();
+    std::fs::write(folder.path().join("wrong.j2"), "{{ 1 | no }}").unwrap();
+    check(&path).map_err(|error| error.to_string())
+}
+
 #[test]
 fn structured_formats_contain_the_same_values() {
     let expected = serde_json::json!({
@@ -152,6 +160,10 @@ fn template_functions_and_filters_work() {
             "{{ node }} {{ roles | join }} {{ revision }} {{ set }}",
             "db7 web 5 s",
         ),
+        (
+            "{{ 'p@ss/w#r d+%ä-._~' | urlencode }}",
+            "p%40ss%2Fw%23r%20d%2B%25%C3%A4-._~",
+        ),
         ("{% include 'part.j2' %}", "part of db7"),
         ("{{ env('HOLDFAST_NO_SUCH', 'd') }}", "d"),
         ("<{{ '<&>' }}>", "<<&>>"),
@@ -169,7 +181,34 @@ fn template_functions_and_filters_work() {
         ),
     ] {
         assert_eq!(render_template(source).as_deref(), Ok(expected), "{source}");
+        assert_eq!(check_template(source), Ok(()), "{source}");
     }
+}
+
+#[test]
+fn the_check_finds_an_unknown_filter_in_any_branch_and_in_included_templates() {
+    for (source, expected) in [
+        (
+            "\n{{ 'a' | url_encode }}",
+            "line 2: the filter url_encode is unknown",
+        ),
+        ("{% if false %}{{ 1 | abs | no }}{% endif %}", "filter no "),
+        ("{% filter no %}a{% endfilter %}", "filter no "),
+        ("{% macro m() %}{{ 1 | no }}{% endmacro %}", "filter no "),
+        ("{% block b %}{{ 1 | no }}{% endblock %}", "filter no "),
+        ("{{ 1 is no }}", "test no "),
+        (
+            "{% include 'wrong.j2' %}",
+            "line 1 of wrong.j2: the filter no ",
+        ),
+        ("{% import 'wrong.j2' as w %}", "of wrong.j2"),
+        ("{% extends 'wrong.j2' %}", "of wrong.j2"),
+    ] {
+        let error = check_template(source).unwrap_err();
+        assert!(error.contains(expected), "{source}: {error}");
+    }
+    let harmless = "a | b {{ '| c' }}{# | d #}{% if false %}{% include 't.j2' %}{% endif %}";
+    assert_eq!(check_template(harmless), Ok(()));
 }
 
 #[test]

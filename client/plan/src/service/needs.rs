@@ -1,6 +1,6 @@
 //! Connects a service with the sets that it needs, and tells the other nodes which of their files work.
 
-use holdfast_model::service::{Running, Service, Step};
+use holdfast_model::service::{Phase, Running, Service, Step};
 
 use super::{Candidate, Tenure};
 use crate::{
@@ -130,7 +130,9 @@ pub(crate) fn usage_of(index: usize, set: &Set, services: &[Candidate]) -> Usage
             continue;
         };
         let own = shared(&view.service, &set.rules().name);
-        usage.is_held_elsewhere |= view.service.active().is_some_and(|node| node != rules.node);
+        let is_elsewhere = view.service.active().is_some_and(|node| node != rules.node);
+        usage.is_held_elsewhere |= is_elsewhere;
+        usage.is_healthy_elsewhere |= is_elsewhere && view.service.state.phase == Phase::Running;
         if own.proven > 0 && activity == Activity::Spare {
             usage.proven_elsewhere =
                 Some(own.proven.min(usage.proven_elsewhere.unwrap_or(u64::MAX)));

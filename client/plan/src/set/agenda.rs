@@ -4,7 +4,7 @@
 
 use super::{
     Activity, Digest, Effect, Label, Publication, Purpose, Role, Search, Set, Source, StepBack,
-    Symptom, Task, UnitKind, Wanted,
+    Symptom, Task, UnitKind, Wanted, secrets,
 };
 use crate::{Time, time::Clock};
 
@@ -230,6 +230,7 @@ fn change(set: &mut Set, clock: &Clock) -> Option<Job> {
     }
     let is_other = set.digest().is_some_and(|it| it != wanted.files.digest);
     set.uptake.has_recent_change |= is_other && wanted.label == Label::Change;
+    secrets::note_installation(set);
     set.agenda.vetted = None;
     set.edits.expect_installation(purpose);
     Some(Job::Install(wanted, purpose))

@@ -19,6 +19,8 @@ pub struct Files {
     pub revision: u64,
     /// The digest of their templates.
     pub templates: Option<u64>,
+    /// The revision of the newest secret in them. The keys of certificates and the files of apps do not count.
+    pub secret: Option<u64>,
     /// Whether they have values of a rollout, which other nodes do not get from the same revision.
     pub is_staged: bool,
     /// Whether they have trusted CAs, revocations or decryption keys. Those never go back.

@@ -16,6 +16,8 @@ pub struct Memory {
     pub kept: Vec<(Slot, Label)>,
     /// The newest published files, and those before them. Going back to any others takes more than the last change.
     pub last_stored: [Option<Digest>; 2],
+    /// The revision of the last [secret](super::Files::secret) that has worked, or 0.
+    pub worked_secret: u64,
     /// Which files have failed, and which are used instead.
     pub search: Search,
     /// Who has made the edits of an app, and whether some are set aside.

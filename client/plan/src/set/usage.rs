@@ -21,6 +21,8 @@ pub(crate) struct Usage {
     pub(crate) fence: Option<(ServiceName, u64)>,
     /// Whether another node holds one of the services.
     pub(crate) is_held_elsewhere: bool,
+    /// Whether that node says that the service is healthy.
+    pub(crate) is_healthy_elsewhere: bool,
     /// Whether the agent has seen the record of each service.
     pub(crate) is_known: bool,
     pub(crate) shared: Shared,

@@ -7,8 +7,8 @@
 use holdfast_proto::Backoff;
 
 use super::{
-    Case, Digest, Files, Label, Memory, Newest, Offer, Origin, Search, Shared, Shelf, Source,
-    StepBack, Task,
+    Case, Digest, Files, Label, Memory, Newest, Offer, Origin, Search, Secrets, Shared, Shelf,
+    Source, StepBack, Task,
 };
 use crate::{
     Time,
@@ -23,6 +23,7 @@ pub(super) struct Versions {
     pub(super) newest: Newest,
     pub(super) shelf: Shelf,
     pub(super) search: Search,
+    pub(super) secrets: Secrets,
     pub(super) shared: Shared,
     /// See [`Memory::last_stored`].
     pub(super) last_stored: [Option<Digest>; 2],
@@ -48,6 +49,7 @@ impl Versions {
             installed,
             shelf: Shelf::new(memory.kept.clone()),
             search: memory.search.clone(),
+            secrets: Secrets::resume(memory.worked_secret),
             last_stored: memory.last_stored,
             unkept: Some(Label::Change),
             ..Self::default()
@@ -283,7 +285,8 @@ impl Versions {
         self.search.case().is_some_and(|case| case.suspect == files)
     }
 
-    /// The kept states that may replace the installed files, newest first. None is older than what is proven on any node.
+    /// The kept states that may replace the installed files, newest first. None is older than what is proven on any node, or
+    /// has an outdated secret.
     fn usable(&self) -> impl Iterator<Item = Wanted> {
         let installed = self.installed.unwrap_or_default();
         let proven = self.shelf.proven();
@@ -292,7 +295,9 @@ impl Versions {
             let goes_back = files.digest != installed.digest && files.revision < installed.revision;
             let is_barred = goes_back && (files.is_irreversible || installed.is_irreversible);
             let is_duplicate = self.shelf.slot_of(files.digest) != Some(slot);
-            let is_usable = files.revision >= limit && !is_barred && !is_duplicate;
+            let is_recent = files.revision >= limit
+                && (files.digest == installed.digest || self.secrets.allow(files));
+            let is_usable = is_recent && !is_barred && !is_duplicate;
             is_usable.then_some(Wanted {
                 source: Source::Kept(slot),
                 files: *files,

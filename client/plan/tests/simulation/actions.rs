@@ -8,7 +8,7 @@ use rand::{RngExt as _, seq::IndexedRandom as _};
 use crate::{
     certificate, cluster, faults,
     files::{Flaw, MAIN, Manifest, PATHS, SITE, STATE, differences},
-    guard, process, properties,
+    guard, process, properties, secrets,
     world::{NAMES, Node, Package, World, seconds},
 };
 
@@ -192,6 +192,7 @@ pub(crate) fn push(world: &mut World, what: &str, mut manifest: Manifest) {
         world.oracle.note_overwritten(stored.tree[path]);
         world.oracle.note_decision(manifest.tree[path]);
     }
+    secrets::note_push(world);
     cluster::publish(world, manifest);
 }
 

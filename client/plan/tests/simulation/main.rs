@@ -27,6 +27,7 @@ mod process;
 mod properties;
 mod rig;
 mod seat;
+mod secrets;
 mod setup;
 mod story;
 mod tasks;

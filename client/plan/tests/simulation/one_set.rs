@@ -348,3 +348,33 @@ fn an_ending_agent_does_not_wait_for_the_store() {
     rig.push(11).wait(1.0);
     assert_eq!(rig.handle(holdfast_plan::Event::Ending).wait(0.0), "Abort");
 }
+
+#[test]
+fn a_failing_hook_gets_no_secret_from_before_the_last_that_has_worked() {
+    let with_secret = |revision, secret| {
+        let mut built = built(revision);
+        built.files.secret = Some(secret);
+        Offer::Files(built)
+    };
+    for restarts in [false, true] {
+        let mut rig = Rig::new(Rules {
+            health_interval: Some(seconds(1.0)),
+            attempts: Some(1),
+            ..rules()
+        });
+        rig.observation.health = Some(Ok(()));
+        for (revision, secret) in [(11, 11), (12, 12), (13, 12), (16, 16)] {
+            rig.offer(with_secret(revision, secret)).wait(5.0);
+        }
+        rig.answer = |task, _| (*task == Task::Reload).then(refusal);
+        rig.offer(with_secret(17, 17));
+        if restarts {
+            rig.crash();
+        }
+        // Revision 10 has no secret.
+        assert_eq!(
+            rig.wait(60.0).replace(", Reload", ""),
+            "Change 17, Search 16, Search 10, Retry 17"
+        );
+    }
+}

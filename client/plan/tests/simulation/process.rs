@@ -5,7 +5,7 @@ use holdfast_plan::{Time, set};
 use crate::{
     drafts, faults,
     files::{Content, Flaw, MAIN, STATE, Tree, has, show},
-    guard,
+    guard, secrets,
     setup::{Reload, SERVICES},
     world::{NAMES, Node, Package, World, seconds},
 };
@@ -152,6 +152,7 @@ fn accepts_disk(node: &Node) -> bool {
 
 fn load(world: &mut World, node: usize, service: usize, is_loadable: bool) {
     let id = world.unique();
+    secrets::note_load(world, node);
     let machine = &mut world.nodes[node];
     let tree = machine.disk;
     let process = &mut machine.processes[service];

@@ -8,7 +8,7 @@
 //! | true | when the status says that all is well, the service answers with the published files |
 //! | calm | when faults end, the nodes agree and stop acting |
 //!
-//! The others stand for the six rules: "proof", "one step", "push", "edits stay", "packages" and "ready".
+//! The others stand for the six rules: "proof", "one step", "push", "edits stay", "packages" and "ready". `secrets` checks their limit.
 
 use std::time::Duration;
 
@@ -18,6 +18,7 @@ use crate::{
     files::{Content, Flaw, Tree, differences, has, show},
     innocent::Mishap,
     process::{is_good, is_valid},
+    secrets::{self, Logins},
     setup::{Check, Reload, SERVICES},
     world::{NAMES, Node, Package, World, seconds},
 };
@@ -39,6 +40,7 @@ pub(crate) struct Oracle {
     pub(crate) starts: Vec<(usize, Tree, Content)>,
     /// What people have written on spares, and never push.
     pub(crate) drafts: Vec<Content>,
+    pub(crate) logins: Logins,
     contents: u32,
     /// Those that nobody has replaced on purpose.
     saves: Vec<Content>,
@@ -65,6 +67,15 @@ impl Oracle {
     pub(crate) fn stems_from(&self, content: Option<Content>, ancestor: Content) -> bool {
         let origin = |it: &Content| self.origins.iter().find(|(save, _)| save == it)?.1;
         std::iter::successors(content, origin).any(|it| it == ancestor)
+    }
+
+    /// Whether nothing has happened for so long.
+    pub(crate) fn is_at_rest(&self, now: Time, time: Duration) -> bool {
+        self.faults == 0 && self.disturbed_at.max(self.active_at) + time < now
+    }
+
+    pub(crate) fn is_undisturbed_since(&self, time: Time) -> bool {
+        self.disturbed_at <= time
     }
 
     pub(crate) fn note_disturbance(&mut self, now: Time) {
@@ -108,8 +119,8 @@ impl Oracle {
 
 /// Checks "back", "true" and "ready" every few seconds.
 pub(crate) fn watch(world: &mut World) {
-    let is_at_rest = world.oracle.faults == 0
-        && world.oracle.disturbed_at.max(world.oracle.active_at) + seconds(70.0) < world.now;
+    let is_at_rest = world.oracle.is_at_rest(world.now, seconds(70.0));
+    secrets::watch(world);
     for node in 0..3 {
         for service in 0..world.setup.services {
             check_return(world, node, service);
@@ -413,7 +424,10 @@ fn answers(world: &World, service: usize) -> bool {
 fn can_run(world: &World, node: &Node) -> bool {
     let installed = node.record.manifest().tree;
     let newest = world.cluster.newest().1.tree;
-    let proven = node.record.proven();
+    let proven = node
+        .record
+        .proven()
+        .filter(|it| !secrets::may_be_outdated(world, it));
     let with_edits = |mut tree: Tree| {
         let kept = || node.record.shelf.iter().flatten().map(|(_, it)| it.tree);
         let stays = |path: &usize| {

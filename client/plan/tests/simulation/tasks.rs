@@ -11,7 +11,7 @@ use holdfast_plan::set::{
 use crate::{
     cluster,
     files::{Content, Manifest, PATHS, Tree, differences, hash, show},
-    innocent, process, properties,
+    innocent, process, properties, secrets,
     setup::{Check, Reload},
     world::{NAMES, World, seconds},
 };
@@ -41,6 +41,7 @@ impl Record {
             memory: self.memory.clone(),
             installed: self.installed.map(|(files, _)| Files {
                 since: files.revision,
+                secret: None,
                 is_staged: false,
                 ..files
             }),
@@ -202,9 +203,9 @@ fn build(world: &mut World, node: usize) -> Offer {
         report_shelf(world, node);
     }
     let (since, manifest) = world.cluster.staged.unwrap_or(world.cluster.newest());
+    let mut files = describe(world, &manifest, since, world.cluster.revision);
     let machine = &mut world.nodes[node];
     if !machine.is_cut_off {
-        let mut files = describe(&manifest, since, world.cluster.revision);
         files.is_staged = world.cluster.staged.is_some();
         machine.record.cache = Some((files, manifest));
     }
@@ -265,6 +266,7 @@ fn install(world: &mut World, node: usize, source: Source, purpose: Purpose) -> 
     let Some((files, next)) = files(world, node, source) else {
         return Outcome::Refused("they are gone".to_owned());
     };
+    secrets::check_installation(world, node, source, &next.tree);
     let before = world.nodes[node].record.installed;
     let disk = world.nodes[node].disk;
     let base = before.map(|(_, manifest)| manifest);
@@ -377,7 +379,7 @@ fn keep(world: &mut World, node: usize, slot: Slot, origin: Origin) -> Outcome {
         Origin::History(..) if machine.is_cut_off => None,
         Origin::History(revision, _) => {
             let manifest = world.cluster.at(revision);
-            Some((describe(&manifest, revision, revision), manifest))
+            Some((describe(world, &manifest, revision, revision), manifest))
         }
     };
     let Some((mut files, manifest)) = kept else {
@@ -476,11 +478,12 @@ fn restore(world: &mut World, node: usize, installed: &Tree, edits: Edits) {
     }
 }
 
-fn describe(manifest: &Manifest, since: u64, revision: u64) -> Files {
+fn describe(world: &World, manifest: &Manifest, since: u64, revision: u64) -> Files {
     Files {
         digest: manifest.digest(),
         since,
         revision,
+        secret: secrets::revision(world, since),
         ..Files::default()
     }
 }

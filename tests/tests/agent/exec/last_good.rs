@@ -1,6 +1,13 @@
 //! A command keeps its last good variables.
 
-use holdfast_tests::{harness::wait, operator::Operator, recovery};
+use std::fs;
+
+use holdfast_client::Client;
+use holdfast_tests::{
+    harness::{Cluster, wait},
+    operator::Operator,
+    recovery,
+};
 
 use super::{Service, TIMEOUT, exec, greet, one_node, put, text};
 use crate::until;
@@ -93,6 +100,104 @@ async fn a_command_without_a_way_back_is_not_stopped_for_a_value_that_has_failed
         .unwrap();
     greet(&client, "fixed").await;
     until("the correction", || service.greetings()[3..] == ["fixed"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: slow"]
+async fn a_command_gets_a_password_that_its_database_has_accepted_late() {
+    let (cluster, client) = one_node().await;
+    greet(&client, "hello").await;
+    let script = PICKY.replace("|| exit 3", "|| [ -e accepted ] || exit 3");
+    let service = Service::start(&cluster, "picky", &script, &["--on-change", "restart"]);
+    until("the start", || service.folder.join("ran").exists()).await;
+    greet(&client, "fatal").await;
+    service.until_greeted(&["hello", "fatal", "hello"]).await;
+    let operator = Operator::of(&cluster);
+    let finding = || operator.finding("client-rejected");
+    wait::until("a finding", TIMEOUT, finding).await.unwrap();
+    fs::write(service.folder.join("accepted"), "").unwrap();
+
+    let has_retried = || service.greetings() == ["hello", "fatal", "hello", "fatal"];
+    wait::until_true("the second try", 2 * TIMEOUT, has_retried)
+        .await
+        .unwrap();
+    let has_ended = || async { finding().await.is_none().then_some(()) };
+    wait::until("the end of the finding", TIMEOUT, has_ended)
+        .await
+        .unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_command_does_not_go_back_to_a_destroyed_version() {
+    let (cluster, client) = one_node().await;
+    let destroy = store_first_password(&cluster, &client).await;
+    let options = ["--on-change", "restart", "--reveal"];
+    let script = PICKY
+        .replace("$greeting", "$password")
+        .replace("!= fatal", "= first");
+    let mut service = Service::start(&cluster, "picky", &script, &options);
+    until("the start", || service.folder.join("ran").exists()).await;
+    client
+        .secrets()
+        .put("app/password", "second")
+        .await
+        .unwrap();
+    service.until_greeted(&["first", "second", "first"]).await;
+
+    Operator::of(&cluster).ok(&destroy).await;
+    client.secrets().put("app/password", "third").await.unwrap();
+    assert_eq!(service.code(), 3);
+    assert_eq!(service.greetings()[3..], ["third"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn a_job_that_fails_at_once_forgets_a_destroyed_version() {
+    let (mut cluster, client) = one_node().await;
+    let destroy = store_first_password(&cluster, &client).await;
+    let state = cluster.folder().join("state");
+    let options = [
+        "--prefix",
+        "app/",
+        "--reveal",
+        "--state",
+        state.to_str().unwrap(),
+    ];
+    let job = ["sh", "-c", "printf %s $password; [ $password = first ]"];
+    assert_eq!(exec(&cluster, &options, &job).await.success(), "first");
+    client
+        .secrets()
+        .put("app/password", "second")
+        .await
+        .unwrap();
+    Operator::of(&cluster).ok(&destroy).await;
+    put(&client, &[("app/LD_PRELOAD", text("other.so"))]).await;
+    let allowing = [&options[..], &["--allow-variable", "LD_PRELOAD"]].concat();
+    assert_eq!(exec(&cluster, &allowing, &job).await.stdout, "second");
+
+    // Now the newest values are unusable, and no server can be asked about the last good ones.
+    cluster.kill_all();
+    let refused = exec(&cluster, &options, &job).await;
+    assert_eq!((refused.code, refused.stdout.as_str()), (Some(1), ""));
+}
+
+/// Returns the command that destroys this version.
+async fn store_first_password(cluster: &Cluster, client: &Client) -> String {
+    recovery::set_up(
+        &Operator::of(cluster).context,
+        &cluster.folder().join("shares"),
+    )
+    .await
+    .unwrap();
+    client.secrets().put("app/password", "first").await.unwrap();
+    let revision = client
+        .get("app/password")
+        .await
+        .unwrap()
+        .unwrap()
+        .entry
+        .modified;
+    format!("secret destroy app/password --revision {revision} --yes")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

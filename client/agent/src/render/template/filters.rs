@@ -8,6 +8,7 @@ use minijinja::{
     Environment, Error, State, Value,
     value::{Kwargs, Serde, StringInput, ValueKind},
 };
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use regex::Regex;
 use sha2::{Digest as _, Sha256};
 
@@ -65,6 +66,13 @@ pub(super) fn add(environment: &mut Environment<'_>) {
         map(value, |bytes| {
             let escaped = text(bytes)?.replace('\'', r"'\''");
             Ok(format!("'{escaped}'").into_bytes())
+        })
+    });
+    environment.add_filter("urlencode", |value: &Value| {
+        map(value, |bytes| {
+            Ok(percent_encode(bytes, ESCAPED_IN_URLS)
+                .flat_map(str::bytes)
+                .collect())
         })
     });
     add_parsers(environment);
@@ -203,3 +211,10 @@ fn regex(pattern: &str) -> Result<Regex, Error> {
         ))
     })
 }
+
+/// All but the unreserved characters of RFC 3986. Jinja2 leaves `/` as it is, which would end a password in a URL.
+const ESCAPED_IN_URLS: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'~');
