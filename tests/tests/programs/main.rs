@@ -5,6 +5,7 @@
 mod bad_input;
 mod certificates;
 mod console;
+mod databases;
 mod dev_and_demo;
 mod docs;
 mod embedded;

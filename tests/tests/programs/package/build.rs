@@ -42,6 +42,13 @@ async fn the_tarball_has_man_pages_completions_examples_and_rules() {
         ("zsh/site-functions/_kvagent", "#compdef kvagent"),
         ("fish/vendor_completions.d/kvd.fish", "verify-backup"),
         ("holdfast/examples/kvagent.toml", "[[set]]"),
+        (
+            "holdfast/examples/shop-rotation.service",
+            "-- /usr/local/share/holdfast/rotate-postgresql.sh",
+        ),
+        ("holdfast/rotate-common.sh", "read_call"),
+        ("holdfast/rotate-mariadb.sh", "rotate-common.sh"),
+        ("holdfast/rotate-redis.sh", "rotate-common.sh"),
         ("holdfast/monitoring/alerts.yml", "holdfast_finding"),
         ("holdfast/monitoring/dashboard.json", "holdfast_finding"),
         ("doc/holdfast/LICENSE", "Apache"),

@@ -59,7 +59,14 @@ async fn install(image: &Path) {
         .arg(package))
     .await
     .success();
-    let disable = ["systemctl", "disable", "nginx", "redis-server", "etcd"];
+    let disable = [
+        "systemctl",
+        "disable",
+        "nginx",
+        "redis-server",
+        "etcd",
+        "postgresql",
+    ];
     run(Command::new("chroot").arg(image).args(disable))
         .await
         .success();
@@ -141,7 +148,7 @@ async fn type_in(machine: &Machine, command: &str) -> (String, bool) {
     )
 }
 
-const PACKAGES: &str = "nginx-light redis-server curl iproute2 procps jq openssl etcd-client etcd-server python3-hvac cryptsetup-bin";
+const PACKAGES: &str = "nginx-light redis-server curl iproute2 procps jq openssl etcd-client etcd-server python3-hvac cryptsetup-bin postgresql";
 const HOSTS: &str = r#"
     echo '127.0.0.1 localhost' >>/etc/hosts
     for node in 1 2 3 4; do echo "192.0.2.$node n$node"; done >>/etc/hosts
