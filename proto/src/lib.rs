@@ -27,6 +27,8 @@ pub mod deadline;
 pub mod descriptors;
 pub mod etcd;
 #[doc(hidden)]
+pub mod fleet;
+#[doc(hidden)]
 pub mod folder_versions;
 #[doc(hidden)]
 pub mod generation;

@@ -114,6 +114,8 @@ pub const DELETED_KEY_MS: u64 = 24 * 60 * 60 * 1_000;
 pub const ESCROW_MACHINE_BYTES: usize = 4 * 1024 * 1024;
 /// Maximum number of fleet reports. The oldest stale reports are evicted first.
 pub const FLEET_REPORTS: usize = 40_000;
+/// Time after its last report until which a silent client counts as a reader of its keys, in ms.
+pub const FLEET_READER_MS: u64 = 7 * 24 * 60 * 60 * 1_000;
 /// Maximum number of fleet reports per identity.
 pub const FLEET_REPORTS_OF_ONE: usize = 4_000;
 /// Maximum size of all fleet reports, in bytes.

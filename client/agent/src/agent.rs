@@ -95,10 +95,7 @@ pub(crate) fn connect(
     is_dry_run: bool,
     options: ClientOptions,
 ) -> Result<Client, CommandError> {
-    let context = match context {
-        Some(path) => Context::load(path)?,
-        None => Context::discover()?,
-    };
+    let context = self::context(context)?;
     let options = ClientOptions {
         connections_per_endpoint: 1,
         ..options
@@ -112,6 +109,11 @@ pub(crate) fn connect(
     let folders = state.map(Path::to_owned).into_iter().chain(beside);
     client.remember_members(MemberFile::new(&context.cluster, folders).writable(!is_dry_run));
     Ok(client)
+}
+
+/// The context in this file, or else the default one.
+pub(crate) fn context(file: Option<&Path>) -> Result<Context, CommandError> {
+    Ok(file.map_or_else(Context::discover, Context::load)?)
 }
 
 /// Listens for SIGTERM and SIGINT from now on. The result waits for one, and tells systemd.

@@ -1,10 +1,12 @@
 //! Runs a command with keys as environment variables.
 //!
 //! `environment` builds the variables; `watcher` follows their changes; `rejection` times the tries of those that have failed;
-//! `child` starts the command; `runner` combines these, and forwards signals; `report` reports to the fleet list.
+//! `child` starts the command; `runner` combines these, and forwards signals; `report` reports to the fleet list, under the
+//! name that `instance` chooses.
 
 pub(crate) mod child;
 pub(crate) mod environment;
+pub(crate) mod instance;
 mod rejection;
 pub(crate) mod report;
 pub(crate) mod runner;

@@ -8,7 +8,7 @@
 //! | `journal`, `installation`, `app`, `edits`, `capture` | write the record and the files, and publish edits |
 //! | `leftovers` | removes older files with secrets |
 //! | `commands`, `hook`, `probe`, `unit` | check, reload, stop and start |
-//! | `observer`, `service_health`, `packages` | look at the service and the machine |
+//! | `observer`, `repeated_probe`, `service_health`, `packages` | look at the service and the machine |
 //! | `status` | describe a set for people and for other nodes |
 
 mod app;
@@ -26,6 +26,7 @@ mod leftovers;
 mod observer;
 pub(crate) mod packages;
 mod probe;
+mod repeated_probe;
 mod rules;
 pub(crate) mod service_health;
 mod shelf;

@@ -163,7 +163,8 @@ impl Node {
             problems,
             rejected: (standing == Standing::Rejected).then_some(report.offered),
             instance: entry.instance.clone(),
-            is_behind: matches!(standing, Standing::Behind | Standing::Pending),
+            is_behind: standing == Standing::Behind
+                || (standing == Standing::Pending && report.state == ReportState::Pending),
             is_current: report.revision.max(report.offered) >= entry.newest,
             is_loading: !is_silent
                 && (says(ItemKind::HookNotRun)

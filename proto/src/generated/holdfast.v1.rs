@@ -11464,7 +11464,7 @@ pub struct FleetRefused {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FleetListRequest {
-    /// prefix of the subjects; empty: all
+    /// begins any prefix of a subject; empty: all
     #[prost(bytes = "bytes", tag = "1")]
     pub prefix: ::prost::bytes::Bytes,
     #[prost(enumeration = "Consistency", tag = "2")]
@@ -11508,6 +11508,17 @@ pub struct FleetEntry {
     /// revision of the change that the report rejects; 0: not known
     #[prost(uint64, tag = "7")]
     pub rejected: u64,
+    /// only in snapshots, from cluster version 6 on
+    #[prost(message, repeated, tag = "8")]
+    pub earlier: ::prost::alloc::vec::Vec<FleetStep>,
+}
+/// An earlier report of the same instance that differed only by a lower revision.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FleetStep {
+    #[prost(uint64, tag = "1")]
+    pub revision: u64,
+    #[prost(uint64, tag = "2")]
+    pub since_ms: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FleetPrefix {
@@ -11516,6 +11527,42 @@ pub struct FleetPrefix {
     /// revision of the last known change under it; 0: none
     #[prost(uint64, tag = "2")]
     pub newest: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FleetReadersRequest {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    #[prost(enumeration = "Consistency", tag = "2")]
+    pub consistency: i32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FleetReadersResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<Header>,
+    /// of the key's present value; 0: the key does not exist
+    #[prost(uint64, tag = "2")]
+    pub revision: u64,
+    #[prost(message, repeated, tag = "3")]
+    pub readers: ::prost::alloc::vec::Vec<FleetReader>,
+    /// cluster time
+    #[prost(uint64, tag = "4")]
+    pub now_ms: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FleetReader {
+    /// absent: the caller may not list it
+    #[prost(message, optional, tag = "1")]
+    pub entry: ::core::option::Option<FleetEntry>,
+    /// for people; empty: the caller may not list it
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(enumeration = "FleetProgress", tag = "3")]
+    pub progress: i32,
+    #[prost(enumeration = "FleetPresence", tag = "4")]
+    pub presence: i32,
+    /// cluster time since when it has been this far
+    #[prost(uint64, tag = "5")]
+    pub since_ms: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FleetForgetRequest {
@@ -11536,6 +11583,9 @@ pub struct FleetForgetRequest {
     pub stale: bool,
     #[prost(message, optional, tag = "6")]
     pub request: ::core::option::Option<RequestId>,
+    /// if this process withdraws: only exactly `prefix`, and no report that has replaced its own
+    #[prost(uint64, tag = "7")]
+    pub run: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FleetForgetResponse {
@@ -11620,6 +11670,68 @@ impl FleetState {
             "FLEET_STATE_APPLIED" => Some(Self::Applied),
             "FLEET_STATE_REJECTED" => Some(Self::Rejected),
             "FLEET_STATE_PENDING" => Some(Self::Pending),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum FleetProgress {
+    Pending = 0,
+    Rejected = 1,
+    /// it has no health check or probe
+    Loaded = 2,
+    Healthy = 3,
+}
+impl FleetProgress {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Pending => "FLEET_PROGRESS_PENDING",
+            Self::Rejected => "FLEET_PROGRESS_REJECTED",
+            Self::Loaded => "FLEET_PROGRESS_LOADED",
+            Self::Healthy => "FLEET_PROGRESS_HEALTHY",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "FLEET_PROGRESS_PENDING" => Some(Self::Pending),
+            "FLEET_PROGRESS_REJECTED" => Some(Self::Rejected),
+            "FLEET_PROGRESS_LOADED" => Some(Self::Loaded),
+            "FLEET_PROGRESS_HEALTHY" => Some(Self::Healthy),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum FleetPresence {
+    Reporting = 0,
+    Silent = 1,
+    Revoked = 2,
+}
+impl FleetPresence {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Reporting => "FLEET_PRESENCE_REPORTING",
+            Self::Silent => "FLEET_PRESENCE_SILENT",
+            Self::Revoked => "FLEET_PRESENCE_REVOKED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "FLEET_PRESENCE_REPORTING" => Some(Self::Reporting),
+            "FLEET_PRESENCE_SILENT" => Some(Self::Silent),
+            "FLEET_PRESENCE_REVOKED" => Some(Self::Revoked),
             _ => None,
         }
     }
@@ -11762,6 +11874,30 @@ pub mod fleet_client {
             req.extensions_mut().insert(GrpcMethod::new("holdfast.v1.Fleet", "List"));
             self.inner.unary(req, path, codec).await
         }
+        /// Lists the readers of one key, and whether each has loaded its present value. Requires `list` on the key.
+        pub async fn readers(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FleetReadersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FleetReadersResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Fleet/Readers",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("holdfast.v1.Fleet", "Readers"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Deletes reports, for example of decommissioned clients. Requires `delete` on the prefix, or being the reporter.
         pub async fn forget(
             &mut self,
@@ -11842,6 +11978,14 @@ pub mod fleet_server {
             request: tonic::Request<super::FleetListRequest>,
         ) -> std::result::Result<
             tonic::Response<super::FleetListResponse>,
+            tonic::Status,
+        >;
+        /// Lists the readers of one key, and whether each has loaded its present value. Requires `list` on the key.
+        async fn readers(
+            &self,
+            request: tonic::Request<super::FleetReadersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FleetReadersResponse>,
             tonic::Status,
         >;
         /// Deletes reports, for example of decommissioned clients. Requires `delete` on the prefix, or being the reporter.
@@ -12009,6 +12153,51 @@ pub mod fleet_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.Fleet/Readers" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReadersSvc<T: Fleet>(pub Arc<T>);
+                    impl<
+                        T: Fleet,
+                    > tonic::server::UnaryService<super::FleetReadersRequest>
+                    for ReadersSvc<T> {
+                        type Response = super::FleetReadersResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FleetReadersRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Fleet>::readers(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReadersSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

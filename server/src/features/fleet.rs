@@ -3,6 +3,8 @@
 mod api;
 mod apps;
 mod findings;
+mod listing;
+pub(crate) mod readers;
 mod refused;
 mod undo;
 

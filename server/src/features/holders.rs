@@ -43,7 +43,8 @@ pub(crate) fn is_member(holder: &ReportKey) -> bool {
     *holder.identity == *EMBEDDED
 }
 
-fn is_revoked(state: &State, identity: &str) -> bool {
+/// Whether the identity, or its last valid certificate, was revoked.
+pub(crate) fn is_revoked(state: &State, identity: &str) -> bool {
     let known = state.access().identity(identity);
     known
         .is_some_and(|it| it.newest_revoked().is_some() && !it.has_valid_certificate(state.clock()))

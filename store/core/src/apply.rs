@@ -335,7 +335,8 @@ fn perform(
             Ok(ReplyBody::Done)
         }
         Body::FleetReports(reports) => {
-            let refused = state.fleet.store(reports, now, &limits);
+            let version = state.cluster_version();
+            let refused = state.fleet.store(reports, now, &limits, version);
             Ok(ReplyBody::FleetTaken { refused })
         }
         Body::FleetForget(keys) => Ok(ReplyBody::Delete(DeleteResult {

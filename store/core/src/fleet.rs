@@ -10,7 +10,9 @@
 //! 3. The number of reports per identity is limited.
 
 mod eviction;
+mod index;
 mod report;
+mod steps;
 
 use std::sync::Arc;
 
@@ -19,8 +21,8 @@ use holdfast_proto::{Timestamp, limits, v1};
 use imbl::OrdMap;
 use prost::Message as _;
 
-use self::eviction::Eviction;
 pub use self::report::Report;
+use self::{eviction::Eviction, index::PrefixIndex, steps::Steps};
 use crate::{
     State,
     hash::{RollingHash, RowBuffer, RowHash},
@@ -52,7 +54,8 @@ pub struct StoredReport {
     /// Run id of the process that reported before this one. 0: none.
     previous_run: u64,
     /// When two processes last reported alternately under one instance name.
-    shared_at: Option<Timestamp>,
+    pub shared_at: Option<Timestamp>,
+    earlier: Steps,
 }
 
 /// The latest reports of all clients.
@@ -61,6 +64,7 @@ pub struct Fleet {
     all: OrdMap<ReportKey, Arc<StoredReport>>,
     /// Number of reports per identity.
     count_by_identity: OrdMap<Arc<str>, u64>,
+    index: PrefixIndex,
     bytes: u64,
     pub(crate) hash: RollingHash,
 }
@@ -73,6 +77,34 @@ impl Fleet {
     ) -> impl Iterator<Item = (&'a ReportKey, &'a StoredReport)> {
         let all = self.all.iter().map(|(key, stored)| (key, &**stored));
         all.filter(move |(key, _)| key.prefix.starts_with(prefix))
+    }
+
+    /// Reports that name exactly this prefix, also as a further one of a set.
+    pub fn reports_on<'a>(
+        &'a self,
+        prefix: &[u8],
+    ) -> impl Iterator<Item = (&'a ReportKey, &'a StoredReport)> + use<'a> {
+        self.look_up(self.index.exactly(prefix))
+    }
+
+    /// Reports of which any prefix begins like this, by key.
+    pub fn reports_below<'a>(
+        &'a self,
+        beginning: &[u8],
+    ) -> impl Iterator<Item = (&'a ReportKey, &'a StoredReport)> + use<'a> {
+        self.look_up(self.index.beginning_with(beginning).into_iter())
+    }
+
+    /// Reports of sets that may have more prefixes than they name, as those of agents of 0.3.0.
+    pub fn incomplete_reports(&self) -> impl Iterator<Item = (&ReportKey, &StoredReport)> {
+        self.look_up(self.index.incomplete())
+    }
+
+    fn look_up<'a>(
+        &'a self,
+        keys: impl Iterator<Item = &'a ReportKey>,
+    ) -> impl Iterator<Item = (&'a ReportKey, &'a StoredReport)> {
+        keys.filter_map(|key| Some((key, self.get(key)?)))
     }
 
     /// The report with this key.
@@ -107,6 +139,7 @@ impl Fleet {
         reports: Vec<(Arc<str>, Report)>,
         now: Timestamp,
         limits: &Limits,
+        cluster_version: u32,
     ) -> Vec<u32> {
         let mut eviction = Eviction::default();
         let mut refused = Vec::new();
@@ -116,7 +149,10 @@ impl Fleet {
             if before.is_some_and(|before| report.is_older_than(&before.report)) {
                 continue;
             }
-            let stored = StoredReport::after(before.map(|before| &**before), report, now);
+            let mut stored = StoredReport::after(before.map(|before| &**before), report, now);
+            if cluster_version < STEPS_VERSION {
+                stored.earlier = Steps::default();
+            }
             if eviction.make_space(self, &key, &stored, now, limits) {
                 self.insert(key, stored)
             } else {
@@ -140,6 +176,7 @@ impl Fleet {
                 received_at: to,
                 unchanged_since: stored.unchanged_since.min(to),
                 shared_at: stored.shared_at.map(|at| at.min(to)),
+                earlier: Steps::default(),
                 ..StoredReport::clone(stored)
             };
             self.insert(key.clone(), corrected);
@@ -166,6 +203,7 @@ impl Fleet {
                 self.count_by_identity.insert(key.identity.clone(), 1);
             }
         }
+        self.index.insert(&key, &stored.report);
         self.all.insert(key, Arc::new(stored));
     }
 
@@ -175,6 +213,7 @@ impl Fleet {
         };
         self.hash.remove(row_hash(key, &stored));
         self.bytes -= stored.bytes(key);
+        self.index.remove(key, &stored.report);
         match self.count_by_identity.get_mut(&key.identity) {
             Some(count) if *count > 1 => *count -= 1,
             _ => {
@@ -195,6 +234,7 @@ impl StoredReport {
             received_at: now,
             previous_run: 0,
             shared_at: None,
+            earlier: Steps::default(),
             report,
         };
         let Some(before) = before else {
@@ -202,13 +242,18 @@ impl StoredReport {
         };
         let (run, last) = (new.report.run(), before.report.run());
         let alternates = run != last && run == before.previous_run;
+        // A restarted process with the same content does not reset the time.
+        let (unchanged_since, earlier) = if new.report.has_same_content(&before.report) {
+            (before.unchanged_since, before.earlier.clone())
+        } else if new.report.continues(&before.report) {
+            let (revision, since) = (before.report.revision(), before.unchanged_since);
+            (reported_at, before.earlier.with(revision, since, now))
+        } else {
+            (reported_at, Steps::default())
+        };
         Self {
-            // A restarted process with the same content does not reset the time.
-            unchanged_since: if new.report.has_same_content(&before.report) {
-                before.unchanged_since
-            } else {
-                reported_at
-            },
+            unchanged_since,
+            earlier,
             previous_run: if run == last {
                 before.previous_run
             } else {
@@ -233,6 +278,7 @@ impl StoredReport {
             since_ms: self.unchanged_since.as_millis(),
             previous_run: self.previous_run,
             shared_at_ms: self.shared_at.map_or(0, Timestamp::as_millis),
+            earlier: self.earlier.0.clone(),
         }
     }
 
@@ -244,7 +290,21 @@ impl StoredReport {
             unchanged_since: Timestamp::from_millis(wire.since_ms),
             previous_run: wire.previous_run,
             shared_at: (shared_at != 0).then(|| Timestamp::from_millis(shared_at)),
+            earlier: Steps(wire.earlier.clone()),
         }
+    }
+
+    /// Since when the client has reported at least this revision, and otherwise the same as now. It may be later than the
+    /// truth, but never earlier.
+    pub fn steady_since(&self, revision: u64) -> Timestamp {
+        self.earlier
+            .reached(revision)
+            .unwrap_or(self.unchanged_since)
+    }
+
+    /// Whether it has taken the place of the report of that process.
+    pub fn has_replaced(&self, run: u64) -> bool {
+        self.previous_run == run
     }
 
     /// Whether the client missed several reports.
@@ -283,3 +343,5 @@ fn row_hash(key: &ReportKey, stored: &StoredReport) -> RowHash {
 
 /// Memory used per report in addition to its content, in bytes.
 const OVERHEAD: u64 = 256;
+/// The cluster version from which reports keep their [`Steps`], which are part of the hash.
+const STEPS_VERSION: u32 = 6;

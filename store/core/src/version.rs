@@ -17,7 +17,7 @@ use crate::{
 /// | 3 | the reserve of a full store, limits for the keys of one command or lease, maintenance of services, corrections of the cluster's time, types of secrets, secrets in proposals and rollouts, skips of the versions of folders, sign-ins, waiting and replaced machines |
 /// | 4 | the creation of a role that must be new |
 /// | 5 | the rules of release 0.3.0, transactions of more than 512 operations, the compare of the keys without a lease |
-/// | 6 | the refusal of plaintext for overrides of secrets and for destroyed keys, [`Body::ForgetPlain`](crate::Body::ForgetPlain) |
+/// | 6 | the refusal of plaintext for overrides of secrets and for destroyed keys, [`Body::ForgetPlain`](crate::Body::ForgetPlain), the earlier revisions of reports |
 pub const COMMANDS_VERSION: u32 = 6;
 
 impl State {

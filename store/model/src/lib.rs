@@ -18,7 +18,7 @@
 //!
 //! [`condition`] says from these records and the reports of agents whether a service is safe. [`setting`] turns keys and their
 //! [layers](layer) into the fields that a service reads. [`key_life`] has the rules for both kinds of encryption keys.
-//! [`report`] says what the items in reports mean.
+//! [`report`] says what the items in reports mean, and [`reader`] whether their sender has loaded a revision.
 //!
 //! Invariants:
 //!

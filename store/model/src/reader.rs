@@ -1,6 +1,13 @@
 //! The readers of a key, and whether each has loaded a revision of it.
 
+#[cfg(test)]
+mod tests;
+mod uptake;
+
+use holdfast_proto::v1::{FleetPresence, FleetProgress};
 use serde::{Deserialize, Serialize};
+
+pub use self::uptake::{Evidence, Uptake};
 
 /// A service, a set of files or a command that reports on a prefix of a key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -11,7 +18,7 @@ pub struct Reader {
     pub progress: Progress,
     /// Whether it counts.
     pub presence: Presence,
-    /// Since when its report has been as it is, in ms of cluster time.
+    /// Since when its report has been as it is, apart from later revisions, in ms of cluster time.
     pub since_ms: u64,
 }
 
@@ -42,7 +49,55 @@ pub enum Presence {
 impl Reader {
     /// Whether an older value must go on working because of it.
     pub fn is_awaited(&self) -> bool {
-        let has_loaded = matches!(self.progress, Progress::Loaded | Progress::Healthy);
-        self.presence != Presence::Revoked && !has_loaded
+        self.presence != Presence::Revoked && !self.progress.has_loaded()
+    }
+}
+
+impl Progress {
+    /// Whether the reader no longer needs an older value.
+    pub fn has_loaded(self) -> bool {
+        matches!(self, Self::Loaded | Self::Healthy)
+    }
+}
+
+impl From<Progress> for FleetProgress {
+    fn from(other: Progress) -> Self {
+        match other {
+            Progress::Pending => Self::Pending,
+            Progress::Rejected => Self::Rejected,
+            Progress::Loaded => Self::Loaded,
+            Progress::Healthy => Self::Healthy,
+        }
+    }
+}
+
+impl From<FleetProgress> for Progress {
+    fn from(other: FleetProgress) -> Self {
+        match other {
+            FleetProgress::Pending => Self::Pending,
+            FleetProgress::Rejected => Self::Rejected,
+            FleetProgress::Loaded => Self::Loaded,
+            FleetProgress::Healthy => Self::Healthy,
+        }
+    }
+}
+
+impl From<Presence> for FleetPresence {
+    fn from(other: Presence) -> Self {
+        match other {
+            Presence::Reporting => Self::Reporting,
+            Presence::Silent => Self::Silent,
+            Presence::Revoked => Self::Revoked,
+        }
+    }
+}
+
+impl From<FleetPresence> for Presence {
+    fn from(other: FleetPresence) -> Self {
+        match other {
+            FleetPresence::Reporting => Self::Reporting,
+            FleetPresence::Silent => Self::Silent,
+            FleetPresence::Revoked => Self::Revoked,
+        }
     }
 }

@@ -2,7 +2,10 @@
 //!
 //! Reports are part of the state's hash, and other releases read them. So the names and fixed results never change.
 
-use holdfast_proto::v1::FleetItem;
+use holdfast_proto::{
+    fleet::{ALL_PREFIXES_ITEM, PREFIX_ITEM, ROLLOUTS_ITEM},
+    v1::FleetItem,
+};
 
 use crate::app::AppName;
 
@@ -14,7 +17,7 @@ pub const CERTIFICATE_SET: &str = "certificate:";
 pub enum ItemKind<'a> {
     /// Its digest is the fingerprint of an agent's installed certificate, or of a version that a service has.
     Certificate,
-    /// The same for the certificate that an agent's probe has seen.
+    /// The same for the certificate that an agent's latest probe has seen. It has failed if that probe has.
     Served,
     /// Its digest is the fingerprint of the newest version with which an agent's service can decrypt.
     Decrypts,
@@ -38,8 +41,12 @@ pub enum ItemKind<'a> {
     HealthUnchecked,
     /// The client supports rollouts.
     Rollouts,
-    /// Its result is a further prefix of a set that has rejected a change.
+    /// Its result is a further prefix of a set.
     Prefix,
+    /// The report names every prefix of its set.
+    AllPrefixes,
+    /// Some installed files of the set are older than its revision.
+    Incomplete,
     /// Its result is a key with a plain value, which the service would also read as a secret.
     PlainSecret,
     /// A rejected change, and not a stopped service, has made the hook fail.
@@ -76,6 +83,9 @@ pub enum ItemKind<'a> {
 pub trait Item {
     /// Its name and its result.
     fn texts(&self) -> (&str, &str);
+
+    /// Whether it reports a failure.
+    fn has_failed(&self) -> bool;
 }
 
 impl ItemKind<'_> {
@@ -90,8 +100,10 @@ impl ItemKind<'_> {
             Self::MemoryOnly => "memory-only",
             Self::Hook | Self::HookNotRun | Self::HookSucceeded | Self::HookNotNeeded => "hook",
             Self::Health | Self::HealthUnchecked => "health",
-            Self::Rollouts => "rollouts",
-            Self::Prefix => "prefix",
+            Self::Rollouts => ROLLOUTS_ITEM,
+            Self::Prefix => PREFIX_ITEM,
+            Self::AllPrefixes => ALL_PREFIXES_ITEM,
+            Self::Incomplete => "incomplete",
             Self::PlainSecret => "plain-secret",
             Self::Fallback => "fallback",
             Self::Search => "search",
@@ -143,6 +155,10 @@ impl ItemKind<'_> {
 impl Item for FleetItem {
     fn texts(&self) -> (&str, &str) {
         (&self.name, &self.result)
+    }
+
+    fn has_failed(&self) -> bool {
+        self.failed
     }
 }
 

@@ -18,6 +18,7 @@
 //! | [`chain`] | print an error with its sources |
 //! | [`net`] | look up names, connect to any of their addresses, and listen |
 //! | [`local_socket`] | talk to another process of this machine |
+//! | [`NameLock`] | hold a name that no other process of this machine has |
 //! | [`BootTime`] | a clock that all processes share, and that nobody sets |
 //!
 //! The types are concrete. What differs between systems is in the module `platform`, which one `cfg` selects. Windows has

@@ -1,6 +1,7 @@
 //! `kvagent exec`: runs a command with the values under some prefixes in its environment.
 
 mod last_good;
+mod reports;
 mod terminal;
 
 use std::{

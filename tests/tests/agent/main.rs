@@ -19,6 +19,7 @@ mod members;
 mod nginx;
 mod odd_keys;
 mod offline;
+mod readers;
 mod reload;
 mod render;
 mod reports;

@@ -282,3 +282,28 @@ async fn the_last_report_of_an_ended_instance_decides_nothing() {
     let ended = until(&client, "the end", |one| !one.state.is_active()).await;
     assert_eq!(ended.state, RolloutState::Reverted, "{ended:?}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_instance_that_overrides_the_keys_under_its_short_name_is_not_the_first() {
+    let cluster = Cluster::of(1).await.unwrap();
+    let client = cluster.client().await.unwrap();
+    write(&client, 1).await;
+    client.put("shop/number@node:db7", 7).await.unwrap();
+    let mut instances = Vec::new();
+    for (instance, node) in [("a", "DB7.corp.example"), ("b", "web1")] {
+        let config = client.config::<Shop>("shop/").instance(instance).node(node);
+        instances.push(config.open().await.unwrap());
+    }
+    wait::until("both reports", TIMEOUT, || async {
+        (client.fleet().list("shop/").await.ok()?.entries.len() == 2).then_some(())
+    })
+    .await
+    .unwrap();
+    let slow = NewRollout {
+        wait: TIMEOUT,
+        ..rollout(2)
+    };
+    client.rollouts().start(slow).await.unwrap();
+    let begun = until(&client, "the first step", |one| one.step == 1).await;
+    assert_eq!(begun.instances, ["b"]);
+}

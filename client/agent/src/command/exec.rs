@@ -12,6 +12,7 @@ use crate::{
     error::{CommandError, Exit, chain},
     exec::{
         environment::EnvironmentError,
+        instance::Instance,
         report::FleetReporter,
         runner::{CommandRunner, RunningEnvironment},
         watcher::{EnvironmentState, EnvironmentWatcher},
@@ -24,8 +25,9 @@ pub(crate) async fn run(exec: Exec) -> Result<ExitCode, CommandError> {
     crate::logging::start();
     check_prefixes(&exec.prefixes)?;
     let place = place(&exec)?;
-    let instance = instance(&exec, &place);
-    let place = place.instance(&instance);
+    let context = agent::context(exec.context.as_deref())?;
+    let instance = Instance::claim(&instance(&exec, &place), &context, &exec.prefixes);
+    let place = place.instance(&instance.name);
     let client = agent::connect(
         exec.context.as_deref(),
         exec.state.as_deref(),
@@ -73,9 +75,12 @@ pub(crate) async fn run(exec: Exec) -> Result<ExitCode, CommandError> {
         prefixes: exec.prefixes,
         place,
         on_change: exec.on_change,
+        reveals: exec.reveal,
         mirrors: Arc::clone(&mirrors),
     };
-    let reporting = reporter.start(&client, state_updates.clone(), running_updates);
+    let reporting = reporter
+        .start(&client, state_updates.clone(), running_updates)
+        .await;
     let runner = CommandRunner {
         command: exec.command,
         on_change: exec.on_change,

@@ -11,7 +11,7 @@ use tokio::{
     time::{Instant, sleep, sleep_until, timeout},
 };
 
-use super::{OnChange, runner::RunningEnvironment, watcher::EnvironmentState};
+use super::{OnChange, instance::Instance, runner::RunningEnvironment, watcher::EnvironmentState};
 use crate::{
     monitor::{ServiceHealth, health_item},
     values::MirrorPool,
@@ -19,10 +19,11 @@ use crate::{
 
 /// The identity of the reports.
 pub(crate) struct FleetReporter {
-    pub(crate) instance: String,
+    pub(crate) instance: Instance,
     pub(crate) prefixes: Vec<String>,
     pub(crate) place: Place,
     pub(crate) on_change: OnChange,
+    pub(crate) reveals: bool,
     pub(crate) mirrors: Arc<MirrorPool>,
 }
 
@@ -37,15 +38,26 @@ pub(crate) struct Reporting {
 }
 
 impl FleetReporter {
-    /// Reports every change. Jobs that end within a few seconds are not reported.
-    pub(crate) fn start(
+    /// Reports every change. With secrets, this waits for the first report if a server answers, so that no rotation overlooks
+    /// the command. Other jobs are not reported if they end within a few seconds.
+    pub(crate) async fn start(
         self,
         client: &Client,
         state: watch::Receiver<EnvironmentState>,
         running: watch::Receiver<RunningEnvironment>,
     ) -> Reporting {
-        let reporter = client.reporter(&self.instance);
-        let (source, first_at) = (Arc::new(self), Instant::now() + FIRST_REPORT_DELAY);
+        let reporter = client.reporter(&self.instance.name);
+        let mut first_at = Instant::now();
+        if self.reveals {
+            let first = state.borrow().clone();
+            self.tell(&reporter, &first, &running.borrow());
+            if !first.is_offline {
+                reporter.sent(FIRST_REPORT_TIMEOUT).await;
+            }
+        } else {
+            first_at += FIRST_REPORT_DELAY;
+        }
+        let source = Arc::new(self);
         let following =
             Arc::clone(&source).follow(reporter.clone(), state.clone(), running.clone());
         let task = tokio::spawn(async move {
@@ -73,9 +85,7 @@ impl FleetReporter {
                 state.borrow_and_update().clone(),
                 running.borrow_and_update().clone(),
             );
-            for prefix in &self.prefixes {
-                reporter.tell(self.report(prefix, &current_state, &current_run));
-            }
+            self.tell(&reporter, &current_state, &current_run);
             let changed = tokio::select! {
                 changed = state.changed() => changed,
                 changed = running.changed() => changed,
@@ -84,6 +94,12 @@ impl FleetReporter {
             if changed.is_err() {
                 return;
             }
+        }
+    }
+
+    fn tell(&self, reporter: &Reporter, state: &EnvironmentState, running: &RunningEnvironment) {
+        for prefix in &self.prefixes {
+            reporter.tell(self.report(prefix, state, running));
         }
     }
 
@@ -131,11 +147,17 @@ impl Reporting {
         let orderly = [0, 128 + Signal::TERM.as_raw(), 128 + Signal::INT.as_raw()];
         let is_orderly = code.is_some_and(|code| orderly.contains(&code.into()));
         let is_service = self.source.on_change != OnChange::Nothing;
+        // A job that has run from its cache does not wait for a server.
+        let has_reported = if self.source.reveals {
+            !self.state.borrow().is_offline || self.reporter.status().taken.is_some()
+        } else {
+            Instant::now() >= self.first_at
+        };
         // Without a server, the reports become stale.
         if is_service && !is_orderly {
             self.report_failure(code);
             self.reporter.sent(LEAVE_TIMEOUT).await;
-        } else if is_service || Instant::now() >= self.first_at {
+        } else if is_service || has_reported {
             let subjects = Vec::from_iter(self.source.prefixes.iter().map(Subject::config));
             let leaving = subjects.iter().map(|it| self.reporter.withdraw(it));
             let _ = timeout(LEAVE_TIMEOUT, futures::future::join_all(leaving)).await;
@@ -157,5 +179,6 @@ impl Reporting {
 }
 
 const FIRST_REPORT_DELAY: Duration = Duration::from_secs(3);
+const FIRST_REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 const CACHE_INTERVAL: Duration = Duration::from_secs(5);
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(3);

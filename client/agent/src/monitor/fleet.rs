@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use holdfast_client::{Client, Place, Report, ReportItem, Reporter, Subject, default_instance};
 use holdfast_model::report::ItemKind;
 use holdfast_plan::set::StepBack;
+use holdfast_proto::limits;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -88,15 +89,12 @@ fn report(name: &str, status: &SetStatus, place: &Place) -> Report {
     report.offline = status.is_offline;
     report.node = place.node_name().map(str::to_owned);
     report.roles = place.roles().to_vec();
-    report.items = status
-        .files
-        .iter()
-        .map(|file| ReportItem {
-            name: file.path.clone(),
-            digest: hex::decode(&file.digest).unwrap_or_default(),
-            ..ReportItem::default()
-        })
-        .collect();
+    let files = status.files.iter().map(|file| ReportItem {
+        name: file.path.clone(),
+        digest: hex::decode(&file.digest).unwrap_or_default(),
+        ..ReportItem::default()
+    });
+    report.items = prefix_items(&status.prefixes).chain(files).collect();
     let certificate = status.certificate.as_ref();
     if let Some(installed) = certificate.and_then(|certificate| certificate.installed.as_ref()) {
         report.items.insert(0, certificate_item(installed));
@@ -118,12 +116,8 @@ fn report(name: &str, status: &SetStatus, place: &Place) -> Report {
         // This report may replace the announcement of the first installation.
         report.items.insert(0, ItemKind::Decrypts.into());
     }
-    let used = certificate.filter(|_| !status.is_standby);
-    if let Some((address, served)) = used.and_then(|certificate| certificate.served.as_ref()) {
-        let mut item = certificate_item(served);
-        item.name = ItemKind::Served.name().to_owned();
-        item.result = format!("{address}: {}", item.result);
-        report.items.insert(0, item);
+    if let Some(served) = served_item(status).filter(|_| !status.is_standby) {
+        report.items.insert(0, served);
     }
     let notes = status.notes.iter().map(|note| item(ItemKind::Note, note));
     report
@@ -158,13 +152,8 @@ fn report(name: &str, status: &SetStatus, place: &Place) -> Report {
                 .chain([proven, item(ItemKind::Proof, "by a start")]),
         );
     }
-    if status.problem.is_some() && certificate.is_none() {
-        let further = status.prefixes.iter().skip(1).map(|prefix| ReportItem {
-            name: ItemKind::Prefix.name().to_owned(),
-            result: prefix.clone(),
-            ..ReportItem::default()
-        });
-        report.items.splice(..0, further);
+    if status.is_incomplete {
+        report.items.insert(0, ItemKind::Incomplete.into());
     }
     if let Some(health) = status.health.as_ref().filter(|_| !status.is_standby) {
         if matches!(health, ServiceHealth::WasUnhealthy(_)) {
@@ -196,6 +185,37 @@ fn report(name: &str, status: &SetStatus, place: &Place) -> Report {
     };
     report.items.insert(0, hook);
     report
+}
+
+/// Names the further prefixes that fit into a report. The mark comes last, so that a truncated report lacks it.
+fn prefix_items(prefixes: &[String]) -> impl Iterator<Item = ReportItem> {
+    let fits = |prefix: &&String| {
+        let is_one_line = prefix.trim() == *prefix && !prefix.contains(char::is_control);
+        is_one_line && prefix.len() <= limits::FLEET_NAME_BYTES
+    };
+    let further = prefixes.iter().skip(1);
+    let mark = further.clone().all(|prefix| fits(&prefix));
+    let named = further.filter(fits).map(|it| item(ItemKind::Prefix, it));
+    named.chain(mark.then(|| ItemKind::AllPrefixes.into()))
+}
+
+/// What the latest probe has found.
+fn served_item(status: &SetStatus) -> Option<ReportItem> {
+    let served = status.certificate.as_ref()?.served.as_ref();
+    let found = served.map(|(address, served)| {
+        let mut item = certificate_item(served);
+        item.name = ItemKind::Served.name().to_owned();
+        item.result = format!("{address}: {}", item.result);
+        item
+    });
+    let Some(why) = &status.probe_failure else {
+        return found;
+    };
+    Some(ReportItem {
+        digest: found.unwrap_or_default().digest,
+        failed: true,
+        ..item(ItemKind::Served, why)
+    })
 }
 
 fn app_items(app: &AppStatus) -> impl Iterator<Item = ReportItem> {
@@ -244,11 +264,11 @@ pub(crate) fn health_item(health: &ServiceHealth) -> ReportItem {
     }
 }
 
-/// The installed certificate, by its fingerprint.
 fn reads_private_key(status: &SetStatus) -> bool {
     status.prefixes.iter().any(|it| it.ends_with("/key"))
 }
 
+/// The installed certificate, by its fingerprint.
 fn certificate_item(installed: &CertificateSummary) -> ReportItem {
     let is_expired = installed.seconds_left(SystemTime::now()) <= 0;
     let verb = if is_expired {

@@ -34,6 +34,10 @@ pub(crate) struct SetStatus {
     pub(crate) hook: HookStatus,
     /// For a set with a certificate.
     pub(crate) certificate: Option<CertificateStatus>,
+    /// Why the latest repetition of its probe has failed.
+    pub(crate) probe_failure: Option<String>,
+    /// Whether some installed files are older than `revision`, because their new content cannot be built.
+    pub(crate) is_incomplete: bool,
     /// When the cluster last confirmed the values; `None` if it never did.
     pub(crate) confirmed: Option<Instant>,
     /// Whether the values come from the cache because no server has responded yet.

@@ -14,6 +14,7 @@ use super::{
     Context, ReconcileError, Supervisor,
     executor::{self, Executor, Order},
     observer::Observer,
+    repeated_probe::RepeatedProbe,
     rules,
     status::{self, Details},
 };
@@ -56,6 +57,8 @@ enum Message {
     Event(Event),
     /// Details count from the same moment as the event that comes with them.
     Set(usize, Box<Details>, Option<set::Event>),
+    /// The repeated probe of a set has another result.
+    Probed(usize),
 }
 
 struct SetPort {
@@ -68,6 +71,7 @@ struct SetPort {
     details: Details,
     /// `None` when the details have changed since.
     published: Option<set::Report>,
+    probe: Option<RepeatedProbe>,
 }
 
 /// Connects the executor of a service with its planner.
@@ -110,6 +114,7 @@ impl Driver {
                 abort: CancellationToken::new(),
                 details: Details::default(),
                 published: None,
+                probe: None,
             });
         let (sender, messages) = mpsc::unbounded_channel();
         let mut this = Self {
@@ -237,6 +242,10 @@ impl Driver {
         match message {
             Message::Close => None,
             Message::Event(event) => Some(event),
+            Message::Probed(index) => {
+                self.sets[index].published = None;
+                Some(Event::Time)
+            }
             Message::Set(index, details, event) => {
                 self.sets[index].details = *details;
                 self.sets[index].published = None;
@@ -285,11 +294,13 @@ impl Driver {
         for (index, port) in self.sets.iter_mut().enumerate() {
             let report = self.planner.set(index);
             if port.published.as_ref() != Some(&report) {
+                port.repeat_probe(&report, &self.mailbox, index);
                 status::publish(
                     &self.statuses,
                     &port.context.settings,
                     &port.details,
                     &report,
+                    port.probe.as_ref(),
                 );
                 port.published = Some(report);
             }
@@ -300,6 +311,20 @@ impl Driver {
                 reports.send_replace(report.clone());
             }
         }
+    }
+}
+
+impl SetPort {
+    /// Keeps probing while a service on this node should use the installed certificate.
+    fn repeat_probe(&mut self, report: &set::Report, mailbox: &Mailbox, index: usize) {
+        let is_in_use = report.progress == set::Progress::Done && !report.is_spare;
+        let wanted = self.details.installed_certificate().filter(|_| is_in_use);
+        if wanted == self.probe.as_ref().map(|probe| &probe.installed) {
+            return;
+        }
+        let (settings, mailbox) = (Arc::clone(&self.context.settings), mailbox.clone());
+        let notify = move || mailbox.send(Message::Probed(index));
+        self.probe = wanted.map(|it| RepeatedProbe::start(settings, it.clone(), notify));
     }
 }
 

@@ -412,6 +412,8 @@ impl Executor {
 
     fn describe(&mut self, event: Option<Event>) {
         self.details.notes = self.notes();
+        let installed = self.installed.as_ref();
+        self.details.is_incomplete = installed.is_some_and(|it| !it.desired.held_back.is_empty());
         let copies = self.local.as_ref().map(|_| &self.context.copies);
         self.details.conflict_at = copies.and_then(|it| it.last_conflict_at());
         self.details.update(

@@ -8,11 +8,12 @@ use holdfast_plan::set::{Evidence, Progress, Report, Unpublished};
 use super::{
     commands::Commands,
     journal::Journal,
+    repeated_probe::RepeatedProbe,
     source::{FeedState, Source},
     summarize,
 };
 use crate::{
-    certificate::ExpiryNotice,
+    certificate::{CertificateSummary, ExpiryNotice},
     install::Installed,
     monitor::{AppStatus, CertificateStatus, FileStatus, HookStatus, SetStatus, Statuses},
     settings::SetSettings,
@@ -26,6 +27,7 @@ pub(super) struct Details {
     pub(super) hook_error: Option<String>,
     pub(super) notes: Vec<String>,
     pub(super) conflict_at: Option<SystemTime>,
+    pub(super) is_incomplete: bool,
     files: Vec<FileStatus>,
     digest: String,
     certificate: Option<CertificateStatus>,
@@ -68,6 +70,10 @@ impl Details {
         self.hook_error = commands.first_error.clone();
         self.record_problem = journal.problem.clone();
         self.notice_expiry(settings);
+    }
+
+    pub(super) fn installed_certificate(&self) -> Option<&CertificateSummary> {
+        self.certificate.as_ref()?.installed.as_ref()
     }
 
     pub(super) fn note_installation(&mut self) {
@@ -113,9 +119,13 @@ pub(super) fn publish(
     settings: &SetSettings,
     details: &Details,
     report: &Report,
+    probe: Option<&RepeatedProbe>,
 ) {
     let name = settings.name.as_str();
-    let status = join(settings, details, report);
+    let mut status = join(settings, details, report);
+    if let Some(probe) = probe {
+        probe.update(&mut status);
+    }
     let before = statuses.publish(name, status.clone()).unwrap_or_default();
     if let Some(why) = status
         .problem
@@ -144,6 +154,8 @@ fn join(settings: &SetSettings, details: &Details, report: &Report) -> SetStatus
         files: details.files.clone(),
         hook: hook(settings, details, &report.progress),
         certificate: details.certificate.clone(),
+        probe_failure: None,
+        is_incomplete: details.is_incomplete,
         // Units that are ordered after the agent start when it has these.
         confirmed: details.feed.confirmed.filter(|_| report.is_tried),
         is_offline: details.feed.is_offline && report.is_tried,

@@ -2,6 +2,7 @@
 
 mod instance;
 mod queue;
+mod readers;
 mod report;
 mod reporter;
 
@@ -11,15 +12,18 @@ use std::{
 };
 
 use bytes::Bytes;
+use holdfast_model::reader::Uptake;
 use holdfast_proto::{Revision, Timestamp, Value, limits, revert::ACCEPTED_KEY, v1};
 
 pub use self::{
     instance::default_instance,
+    readers::{KeyReader, KeyReaders},
     report::{Report, ReportItem, ReportState, ReportedOverride, Subject},
     reporter::{Reporter, ReporterStatus},
 };
 use crate::{
     Client, Consistency, ReadError, WriteError,
+    client::call::Call,
     transport::{attempt::Attempt, node::Needs},
 };
 
@@ -76,7 +80,7 @@ pub struct FleetEntry {
     pub heard: Duration,
     /// Since when the report is unchanged, in cluster time.
     pub since: Timestamp,
-    /// The latest revision under the prefix; 0: not known.
+    /// The latest revision under its prefixes; 0: not known.
     pub newest: u64,
     /// The revision of the change that the instance has rejected; 0: none, or not known. Unlike [`Report::offered`], it does
     /// not count writes to other prefixes.
@@ -95,13 +99,13 @@ pub enum Standing {
     Stale,
     /// The instance uses an older revision than the latest, and gives no reason.
     Behind,
-    /// The instance has not processed the latest state yet.
+    /// The instance has not processed the latest state yet, or its hook, health check or probe has yet to end with it.
     Pending,
     /// An emergency override is active on the instance.
     Overridden,
     /// The instance uses the latest state, but reports a problem.
     Troubled,
-    /// The instance uses the latest state.
+    /// The instance has loaded the latest state.
     Applied,
 }
 
@@ -129,12 +133,12 @@ impl Client {
 }
 
 impl FleetClient {
-    /// Lists the latest reports about subjects whose prefix starts with `prefix`.
+    /// Lists the latest reports about subjects with a prefix that starts with `prefix`.
     pub async fn list(&self, prefix: impl Into<Bytes>) -> Result<Fleet, ReadError> {
         self.list_with(prefix, Consistency::Linearizable).await
     }
 
-    /// Lists the latest reports about subjects whose prefix starts with `prefix`, with a choice of
+    /// Lists the latest reports about subjects with a prefix that starts with `prefix`, with a choice of
     /// consistency. A local read needs no majority.
     pub async fn list_with(
         &self,
@@ -153,31 +157,43 @@ impl FleetClient {
     ) -> Result<v1::FleetListResponse, ReadError> {
         let message = v1::FleetListRequest {
             prefix,
-            consistency: match consistency {
-                Consistency::Linearizable => v1::Consistency::Linearizable,
-                Consistency::Local => v1::Consistency::Local,
-            }
-            .into(),
+            consistency: consistency_to_wire(consistency),
         };
-        let mut call = self.client.read_call();
-        if consistency == Consistency::Local {
-            call.needs = Needs::Node;
-        }
+        let call = self.read_call(consistency);
         let rpc = async |attempt: Attempt, request| attempt.fleet().list(request).await;
         let response = self.client.send(call, &message, rpc).await?;
         Ok(response.message)
     }
 
-    /// Deletes reports about subjects whose prefix starts with `prefix`, and returns their number.
+    fn read_call(&self, consistency: Consistency) -> Call {
+        let mut call = self.client.read_call();
+        if consistency == Consistency::Local {
+            call.needs = Needs::Node;
+        }
+        call
+    }
+
+    /// Deletes reports about subjects with a prefix that starts with `prefix`, and returns their number.
     /// Running instances will report again.
     pub async fn forget(
         &self,
         prefix: impl Into<Bytes>,
         options: ForgetOptions,
     ) -> Result<u64, WriteError> {
+        self.forget_of_run(prefix.into(), options, 0).await
+    }
+
+    /// `run` is the id of a process that withdraws its report on exactly this prefix, or 0.
+    async fn forget_of_run(
+        &self,
+        prefix: Bytes,
+        options: ForgetOptions,
+        run: u64,
+    ) -> Result<u64, WriteError> {
         let write = self.client.begin_write();
         let message = v1::FleetForgetRequest {
-            prefix: prefix.into(),
+            prefix,
+            run,
             set: options.set,
             identity: options.identity.unwrap_or_default(),
             instance: options.instance,
@@ -214,14 +230,15 @@ impl FleetClient {
 impl Fleet {
     fn from_wire(wire: v1::FleetListResponse) -> Self {
         let now = Timestamp::from_millis(wire.now_ms);
-        let newest: HashMap<Bytes, u64> = wire
+        let changes: HashMap<Bytes, u64> = wire
             .prefixes
             .into_iter()
             .map(|prefix| (prefix.prefix, prefix.newest))
             .collect();
+        let newest = |prefix: &[u8]| changes.get(prefix).copied().unwrap_or(0);
         let entries = wire.entries.into_iter();
         let mut entries: Vec<_> = entries
-            .map(|entry| FleetEntry::from_wire(entry, &newest, now))
+            .map(|entry| FleetEntry::from_wire(entry, newest, now))
             .collect();
         entries.sort_by_cached_key(|entry| {
             (
@@ -240,23 +257,28 @@ impl Fleet {
 }
 
 impl FleetEntry {
-    fn from_wire(wire: v1::FleetEntry, newest: &HashMap<Bytes, u64>, now: Timestamp) -> Self {
-        let mut report = wire.report.unwrap_or_default();
+    /// `newest` returns the revision that readers of a prefix should have.
+    fn from_wire(wire: v1::FleetEntry, newest: impl Fn(&[u8]) -> u64, now: Timestamp) -> Self {
+        let mut sent = wire.report.unwrap_or_default();
+        let [instance, program, version] =
+            [&mut sent.instance, &mut sent.program, &mut sent.version].map(std::mem::take);
+        let report = Report::from_wire(sent);
+        let newest = report.prefixes().map(newest).max().unwrap_or(0);
         let heard_at = Timestamp::from_millis(wire.heard_at_ms);
         Self {
             identity: wire.identity,
-            instance: std::mem::take(&mut report.instance),
-            program: std::mem::take(&mut report.program),
-            version: std::mem::take(&mut report.version),
+            instance,
+            program,
+            version,
             heard_at,
             heard: Duration::from_millis(now.millis_since(heard_at)),
             since: Timestamp::from_millis(wire.since_ms),
-            newest: newest.get(&report.prefix).copied().unwrap_or_default(),
+            newest,
             rejected: wire.rejected,
             is_shared: wire.shared_at_ms != 0
                 && now.millis_since(Timestamp::from_millis(wire.shared_at_ms))
                     < limits::FLEET_STALE_MS,
-            report: Report::from_wire(report),
+            report,
         }
     }
 
@@ -266,19 +288,16 @@ impl FleetEntry {
         if self.heard >= Duration::from_millis(limits::FLEET_STALE_MS) {
             return Standing::Stale;
         }
-        match report.state {
-            ReportState::Rejected => Standing::Rejected,
-            ReportState::Pending => Standing::Pending,
-            ReportState::Applied if report.revision < self.newest => Standing::Behind,
-            ReportState::Applied if report.override_in_use.is_some() => Standing::Overridden,
-            ReportState::Applied if self.is_troubled() => Standing::Troubled,
-            ReportState::Applied => Standing::Applied,
+        match (report.state, report.uptake(self.newest)) {
+            (ReportState::Rejected, _) | (_, Uptake::Rejected) => Standing::Rejected,
+            (ReportState::Pending, _) => Standing::Pending,
+            (_, Uptake::Missing) => Standing::Behind,
+            _ if report.override_in_use.is_some() => Standing::Overridden,
+            (_, Uptake::Unchecked) => Standing::Pending,
+            (_, Uptake::Failed(_)) => Standing::Troubled,
+            _ if self.is_shared || !report.detail.is_empty() => Standing::Troubled,
+            (_, Uptake::Loaded | Uptake::Healthy) => Standing::Applied,
         }
-    }
-
-    fn is_troubled(&self) -> bool {
-        let report = &self.report;
-        !report.detail.is_empty() || self.is_shared || report.items.iter().any(|item| item.failed)
     }
 }
 
@@ -294,5 +313,12 @@ impl Standing {
             Self::Troubled => "troubled",
             Self::Applied => "applied",
         }
+    }
+}
+
+fn consistency_to_wire(consistency: Consistency) -> i32 {
+    match consistency {
+        Consistency::Linearizable => v1::Consistency::Linearizable.into(),
+        Consistency::Local => v1::Consistency::Local.into(),
     }
 }

@@ -38,8 +38,9 @@ pub use self::{
     },
     cluster::{ClusterClient, JoinToken, Member, Members, Role},
     fleet::{
-        Fleet, FleetClient, FleetEntry, ForgetOptions, Report, ReportItem, ReportState,
-        ReportedOverride, Reporter, ReporterStatus, Standing, Subject, default_instance,
+        Fleet, FleetClient, FleetEntry, ForgetOptions, KeyReader, KeyReaders, Report, ReportItem,
+        ReportState, ReportedOverride, Reporter, ReporterStatus, Standing, Subject,
+        default_instance,
     },
     health::{ClusterHealth, Finding, Traffic},
     keyring::{
@@ -50,7 +51,10 @@ pub use self::{
     rotation::{ClusterCa, Removed, Rotation},
     status::{ClusterInfo, Limit, MemberStatus, Status},
 };
-pub use holdfast_model::finding::Severity;
+pub use holdfast_model::{
+    finding::Severity,
+    reader::{Presence, Progress, Reader},
+};
 pub use holdfast_proto::{
     NodeId,
     access::{Capabilities, Capability, Rule, RuleError},

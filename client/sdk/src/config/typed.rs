@@ -325,8 +325,8 @@ impl<T> Config<T> {
     /// [`FleetClient::list`](crate::admin::FleetClient::list) shows the result, and a rollout stops and reverts a change that
     /// makes a service unhealthy.
     ///
-    /// Call it after each check; the latest result counts. Once a service has called it, a rollout waits for a check with its
-    /// values. The error must not contain secrets.
+    /// Call it after each check; the latest result counts. Once a service has called it, each change counts as loaded only
+    /// after a check with its values, for which rollouts and rotations wait. The error must not contain secrets.
     ///
     /// A service that stays unhealthy for a minute after a change gets the last values with which it was healthy, and the
     /// change counts as [rejected](ConfigStatus::rejected). If those fail, too, it gets the newest ones again.

@@ -90,6 +90,7 @@ impl_has_header!(
     CanResponse,
     FleetReportResponse,
     FleetListResponse,
+    FleetReadersResponse,
     FleetForgetResponse,
     OfferKeyResponse,
     EscrowFindResponse,

@@ -1,6 +1,7 @@
 //! Rollouts: which writes may change their records and staged values, and when one must not continue.
 
 mod decision;
+mod overrides;
 pub(crate) mod task;
 mod time;
 

@@ -8,10 +8,10 @@
 
 mod batch;
 
-use std::{collections::BTreeSet, sync::Arc, time::Instant};
+use std::{sync::Arc, time::Instant};
 
 use bytes::Bytes;
-use holdfast_core::{Report, ReportKey, State};
+use holdfast_core::{Report, ReportKey, State, StoredReport};
 use holdfast_kernel::{
     access::{Caller, Denied, Permit},
     admission::Body,
@@ -21,15 +21,14 @@ use holdfast_kernel::{
 };
 use holdfast_model::{certificate::CertificateName, finding::AGENTS, report::ItemKind};
 use holdfast_proto::{
-    KeyRange, Timestamp, limits,
+    Key, KeyRange, Timestamp, limits,
     log::v1::{self as log, reply},
-    revert::ACCEPTED_KEY,
     v1::{self, fleet_server::Fleet},
 };
 use tonic::{Request, Response, Status};
 
 use self::batch::{PendingReport, ReportBatcher};
-use crate::features::fleet::refused::Refused;
+use super::listing::Listing;
 
 /// `holdfast.v1.Fleet` of one node.
 pub(crate) struct FleetService {
@@ -70,6 +69,9 @@ impl Fleet for FleetService {
                 (Err(error), _) => error.to_string(),
                 (_, Err(denied)) => Status::from(denied).message().to_owned(),
                 (Ok(report), Ok(())) => {
+                    let report = self
+                        .context
+                        .read(|state| without_foreign_prefixes(state, &caller, report));
                     let report = PendingReport::new(caller.author().clone(), report);
                     if let Some(taken) = self.batcher.add(report, deadline).await? {
                         awaited.push((index, taken));
@@ -103,10 +105,34 @@ impl Fleet for FleetService {
         let state = self.context.replica.store().view();
         let now = self.now(&state);
         let refused = super::refused_clients(&self.context, &state, now.as_millis());
-        let listed =
-            history::on_blocking_thread(move || Ok(list(&state, &request.prefix, refused, now)));
+        let listed = history::on_blocking_thread(move || {
+            Ok(Listing::new(&state, refused, now).below(&request.prefix))
+        });
         let mut answer = listed.await?;
         answer.lost_before = answer.lost_before.max(self.context.generation.revision());
+        answer.header = self.context.header_now();
+        Ok(Response::new(answer))
+    }
+
+    async fn readers(
+        &self,
+        request: Request<v1::FleetReadersRequest>,
+    ) -> Result<Response<v1::FleetReadersResponse>, Status> {
+        let (request, caller, deadline) = unpack(request);
+        let key = Key::new(request.key).map_err(invalid)?;
+        self.context.freshen(request.consistency, deadline).await?;
+        let range = KeyRange::single(&key);
+        let check = |_: &State, permit: &Permit| permit.list(&range);
+        self.context.permit(&caller, deadline, check).await?;
+        let state = self.context.replica.store().view();
+        let now = self.now(&state);
+        let refused = super::refused_clients(&self.context, &state, now.as_millis());
+        let permit = caller.permit(&state);
+        let listed = history::on_blocking_thread(move || {
+            let may_list = |prefix: &[u8]| permit.list(&range_of(prefix)).is_ok();
+            Ok(Listing::new(&state, refused, now).readers(&key, may_list))
+        });
+        let mut answer = listed.await?;
         answer.header = self.context.header_now();
         Ok(Response::new(answer))
     }
@@ -123,7 +149,12 @@ impl Fleet for FleetService {
             self.context.permit(&caller, deadline, check).await?;
         }
         let state = self.context.replica.store().view();
-        let keys = chosen(&state, &request, self.now(&state));
+        let mut keys = chosen(&state, &request, self.now(&state));
+        // A set that was found by a further prefix also stands for the keys of its first.
+        let permit = caller.permit(&state);
+        keys.retain(|key| {
+            key.prefix.starts_with(&request.prefix) || permit.delete(&range_of(&key.prefix)).is_ok()
+        });
         let body = Body::FleetForget(forgetting(&keys));
         let author = caller.author().to_string();
         let reply = self
@@ -189,59 +220,22 @@ impl FleetService {
     }
 }
 
-/// The reason why a client is refused replaces the detail of its last report.
-fn list(
-    state: &State,
-    prefix: &[u8],
-    refused: Vec<v1::RefusedClient>,
-    now: Timestamp,
-) -> v1::FleetListResponse {
-    let refused = Refused::new(state, refused, now);
-    let mut undos = super::undo::Undos::new(state);
-    let reports = state.fleet().reports(prefix).map(|(key, reported)| {
-        let mut entry = reported.to_wire(&key.identity);
-        let why = refused.since_report(&key.identity, reported);
-        let why = why.or_else(|| refused.denial(key));
-        if let Some((report, why)) = entry.report.as_mut().zip(why) {
-            report.set_state(v1::FleetState::Applied);
-            report.detail = why;
-        }
-        let report = entry.report.as_ref();
-        let rejection = report.filter(|it| it.state() == v1::FleetState::Rejected);
-        entry.rejected = rejection.map_or(0, |report| undos.note(report));
-        entry
-    });
-    let mut entries: Vec<_> = reports.collect();
-    if prefix.is_empty() {
-        entries.extend(refused.without_report().map(|client| v1::FleetEntry {
-            report: Some(v1::FleetReport {
-                instance: client.host,
-                state: v1::FleetState::Applied.into(),
-                revision: state.revision(),
-                detail: client.why,
-                ..v1::FleetReport::default()
-            }),
-            identity: client.identity,
-            heard_at_ms: now.as_millis(),
-            since_ms: client.at_ms,
-            ..v1::FleetEntry::default()
-        }));
+/// Drops the further prefixes that the sender may not read, because a report delays rollouts and rotations there. Those of
+/// its last report stay: a set that has lost a right still has the values.
+fn without_foreign_prefixes(state: &State, caller: &Caller, report: Report) -> Report {
+    if report.prefixes().nth(1).is_none() {
+        return report;
     }
-    let reports = state.fleet().reports(prefix);
-    let prefixes: BTreeSet<&Bytes> = reports.map(|(key, _)| &key.prefix).collect();
-    let prefixes = prefixes.into_iter().map(|prefix| v1::FleetPrefix {
-        prefix: prefix.clone(),
-        newest: state.last_change(&KeyRange::prefix(prefix)),
-    });
-    v1::FleetListResponse {
-        header: None,
-        entries,
-        now_ms: now.as_millis(),
-        prefixes: prefixes.collect(),
-        lost_before: state
-            .get(ACCEPTED_KEY.as_bytes())
-            .map_or(0, |entry| entry.meta.revision.get()),
-    }
+    let permit = caller.permit(state);
+    let last = state.fleet().get(&report.key(caller.author().clone()));
+    report.without_prefixes(|prefix| {
+        let is_known = last.is_some_and(|last| last.report.prefixes().any(|it| it == prefix));
+        !is_known && permit.read(&range_of(prefix)).is_err()
+    })
+}
+
+fn range_of(prefix: &[u8]) -> KeyRange {
+    KeyRange::prefix(Bytes::copy_from_slice(prefix))
 }
 
 /// Selects the reports to delete.
@@ -254,12 +248,16 @@ fn chosen(state: &State, request: &v1::FleetForgetRequest, now: Timestamp) -> Ve
                 .as_ref()
                 .is_none_or(|instance| **instance == *key.instance)
     };
-    let reports = state.fleet().reports(&request.prefix);
+    let is_withdrawn = |key: &ReportKey, reported: &StoredReport| {
+        key.prefix == request.prefix && !reported.has_replaced(request.run)
+    };
+    let reports = state.fleet().reports_below(&request.prefix);
     // Its report keeps a key from being retired, so only a request for all reports about its certificate ends it.
     let names_encryptors =
         request.set.is_none() && request.prefix.len() > CertificateName::PREFIX.len();
 
     let meant = reports
+        .filter(|(key, reported)| request.run == 0 || is_withdrawn(key, reported))
         .filter(|(key, reported)| {
             names_encryptors
                 || !key.set.is_empty()

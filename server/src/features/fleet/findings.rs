@@ -40,12 +40,14 @@ pub(crate) fn findings(
         } else if let Some(why) = refused.denial(key) {
             vec![(TROUBLED, why)]
         } else if !stored.is_stale(now) {
-            let due = due
-                .entry(&key.prefix)
-                .or_insert_with(|| due_revision(state, &key.prefix, now));
+            let of_prefixes = stored.report.prefixes().map(|prefix| {
+                *due.entry(prefix)
+                    .or_insert_with(|| due_revision(state, prefix, now))
+            });
+            let due = of_prefixes.max().unwrap_or(0);
             let mut report = stored.report.to_wire();
             report.offered = undos.note(&report);
-            problems(&report, *due)
+            problems(&report, due)
         } else if has_quorum && !is_escrow {
             let minutes = now.millis_since(stored.received_at) / MINUTE_MS;
             vec![(SILENT, format!("has not reported for {minutes} minutes"))]
@@ -145,8 +147,8 @@ pub(crate) fn waiting(state: &State) -> Option<Finding> {
 }
 
 /// The newest revision under a prefix that every client has had time to apply and report.
-fn due_revision(state: &State, prefix: &Bytes, now: Timestamp) -> u64 {
-    let range = KeyRange::prefix(prefix);
+fn due_revision(state: &State, prefix: &[u8], now: Timestamp) -> u64 {
+    let range = KeyRange::prefix(Bytes::copy_from_slice(prefix));
     let due = state
         .range(&range)
         .filter(|(_, entry)| now.millis_since(state.corrected_time(entry.meta.at)) > MAX_DELAY_MS);

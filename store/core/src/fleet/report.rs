@@ -1,9 +1,12 @@
 //! A single report with validated content.
 
-use std::sync::Arc;
+use std::{iter, sync::Arc};
 
 use bytes::Bytes;
-use holdfast_proto::{limits, v1};
+use holdfast_proto::{
+    fleet::{ALL_PREFIXES_ITEM, PREFIX_ITEM, ROLLOUTS_ITEM},
+    limits, v1,
+};
 use prost::Message as _;
 
 use super::ReportKey;
@@ -71,11 +74,14 @@ impl TryFrom<v1::FleetReport> for Report {
 }
 
 impl Report {
-    /// What follows the `@` of the keys for its node and its roles.
-    pub fn layers(&self) -> impl Iterator<Item = String> {
-        let node = Some(&self.0.node).filter(|node| !node.is_empty());
-        let roles = self.0.roles.iter().map(|role| format!("role:{role}"));
-        roles.chain(node.map(|node| format!("node:{node}")))
+    /// The node whose overrides apply.
+    pub fn node(&self) -> Option<&str> {
+        Some(self.0.node.as_str()).filter(|node| !node.is_empty())
+    }
+
+    /// The roles whose overrides apply.
+    pub fn roles(&self) -> &[String] {
+        &self.0.roles
     }
 
     /// Converts to the wire format.
@@ -96,6 +102,27 @@ impl Report {
     /// Key prefix of the subject.
     pub fn prefix(&self) -> &Bytes {
         &self.0.prefix
+    }
+
+    /// The prefix of the subject, and the further ones of a set.
+    pub fn prefixes(&self) -> impl Iterator<Item = &[u8]> {
+        let further = self.0.items.iter().filter(|item| item.name == PREFIX_ITEM);
+        iter::once(&self.0.prefix[..]).chain(further.map(|item| item.result.as_bytes()))
+    }
+
+    /// The same report without some of its further prefixes.
+    #[must_use]
+    pub fn without_prefixes(&self, is_dropped: impl Fn(&[u8]) -> bool) -> Self {
+        let mut wire = self.to_wire();
+        wire.items
+            .retain(|item| item.name != PREFIX_ITEM || !is_dropped(item.result.as_bytes()));
+        Self(Arc::new(wire))
+    }
+
+    /// Whether it is of an agent's set that may have prefixes which it does not name.
+    pub(super) fn may_lack_prefixes(&self) -> bool {
+        let has = |name| self.0.items.iter().any(|item| item.name == name);
+        !self.0.set.is_empty() && has(ROLLOUTS_ITEM) && !has(ALL_PREFIXES_ITEM)
     }
 
     /// The revision that the client uses. 0: none.
@@ -124,7 +151,7 @@ impl Report {
     }
 
     /// Whether the client uses an emergency override.
-    pub(super) fn is_overridden(&self) -> bool {
+    pub fn is_overridden(&self) -> bool {
         self.0.r#override.is_some()
     }
 
@@ -153,6 +180,17 @@ impl Report {
             ..report.to_wire()
         };
         what(self) == what(other)
+    }
+
+    /// Whether it differs from an earlier report only by revisions that have not gone back.
+    pub(super) fn continues(&self, earlier: &Self) -> bool {
+        let at_same_revisions = v1::FleetReport {
+            revision: earlier.revision(),
+            offered: earlier.offered(),
+            ..self.to_wire()
+        };
+        self.revision() >= earlier.revision()
+            && Self(Arc::new(at_same_revisions)).has_same_content(earlier)
     }
 
     pub(super) fn bytes(&self) -> usize {

@@ -346,3 +346,79 @@ fn last_change_includes_deletions() {
     store.done(put("a/1", "y"));
     assert_eq!(last(&store, "a/"), 5);
 }
+
+#[test]
+fn a_set_is_found_by_each_prefix_of_its_latest_report_also_after_a_snapshot() {
+    let set = |further: &[&str]| {
+        let item = |prefix: &&str| v1::FleetItem {
+            name: holdfast_proto::fleet::PREFIX_ITEM.to_owned(),
+            result: (*prefix).to_owned(),
+            ..v1::FleetItem::default()
+        };
+        all([v1::FleetReport {
+            set: "web".to_owned(),
+            items: further.iter().map(item).collect(),
+            ..sample("i1", "web/", 1)
+        }])
+    };
+    let mut store = Store::new();
+    store.done(set(&["old/"]));
+    store.done(set(&["shared/a/", "shared/b/"]));
+    for state in [&store.state, &State::from_rows(store.state.rows()).unwrap()] {
+        let on = |prefix: &str| state.fleet().reports_on(prefix.as_bytes()).count();
+        assert_eq!(
+            ["web/", "shared/b/", "shared/", "old/"].map(on),
+            [1, 1, 0, 0]
+        );
+        let below = |prefix: &str| state.fleet().reports_below(prefix.as_bytes()).count();
+        assert_eq!(
+            ["", "shared/", "shared/a/x", "old"].map(below),
+            [1, 1, 0, 0]
+        );
+    }
+}
+
+#[test]
+fn later_revisions_hardly_move_the_time_since_which_a_client_has_had_one() {
+    let mut store = Store::new();
+    store.raise_to(6);
+    let mut reported_at = Vec::new();
+    for revision in 1..=1_000 {
+        store.now += 20_000;
+        store.done(all([sample("i1", "a/", revision)]));
+        reported_at.push(store.state.clock());
+    }
+    let (stored, now) = (of(&store, "i1", "a/").unwrap(), store.state.clock());
+    for (revision, at) in (1..).zip(reported_at) {
+        let (truth, found) = (
+            now.millis_since(at),
+            now.millis_since(stored.steady_since(revision)),
+        );
+        assert!(
+            (truth / 2..=truth).contains(&found),
+            "{revision}: {found} ms of {truth}"
+        );
+    }
+    assert!(stored.to_wire("").earlier.len() < 40);
+    let back = State::from_rows(store.state.rows()).unwrap();
+    assert_eq!(back.hash(), store.state.hash());
+
+    // A client that has gone back begins anew.
+    for (sequence, revision) in [(1_001, 5), (1_002, 1_000)] {
+        store.now += 20_000;
+        let mut next = sample("i1", "a/", revision);
+        next.sequence = sequence;
+        store.done(all([next]));
+    }
+    let stored = of(&store, "i1", "a/").unwrap();
+    assert_eq!(stored.steady_since(6), store.state.clock());
+}
+
+#[test]
+fn a_cluster_with_nodes_of_the_last_release_keeps_no_earlier_revisions() {
+    let mut store = Store::new();
+    store.raise_to(5);
+    store.done(all([sample("i1", "a/", 1)]));
+    store.done(all([sample("i1", "a/", 2)]));
+    assert_eq!(of(&store, "i1", "a/").unwrap().to_wire("").earlier, []);
+}

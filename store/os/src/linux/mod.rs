@@ -9,6 +9,7 @@ mod group;
 pub mod interactive;
 pub mod local_socket;
 pub mod modes;
+mod name_lock;
 mod owner;
 mod process;
 mod program;
@@ -28,6 +29,7 @@ pub use self::{
     family::{Family, mark_descendants},
     folder_watcher::FolderWatcher,
     forwarded_signals::{ForwardedSignals, is_stop_request},
+    name_lock::NameLock,
     owner::{AccountId, is_administrator, is_private_to, is_trusted_user},
     process::{Process, Stat},
     program::{command, find_program},

@@ -17,6 +17,7 @@ pub mod interactive;
 pub mod local_socket;
 mod marker;
 pub mod modes;
+mod name_lock;
 pub mod own_service;
 mod owner;
 pub mod registry;
@@ -42,6 +43,7 @@ pub use self::{
     directory::{Directory, Entry},
     folder_watcher::FolderWatcher,
     marker::Marker,
+    name_lock::NameLock,
     owner::{AccountId, ForeignOwner, is_administrator, is_private_to, is_trusted_user},
     signals::{ForwardedSignals, ReloadSignal, Signal, StopSignals, is_stop_request},
     wrapped_command::WrappedCommand,

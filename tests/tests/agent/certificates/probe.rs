@@ -2,7 +2,10 @@
 
 use std::{fs, path::PathBuf, sync::Arc};
 
-use holdfast_tests::harness::{Agent, ports, program, wait};
+use holdfast_tests::{
+    harness::{Agent, ports, program, wait},
+    operator::Operator,
+};
 use rustix::process::Signal;
 use rustls::{
     ServerConfig,
@@ -294,4 +297,56 @@ async fn next_agent_completes_an_interrupted_rollback() {
         page(&listen, "/healthz", &[&installed, &used]).await;
         last = next;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: waits twice for the next probe"]
+async fn a_certificate_is_pending_until_its_probe_and_a_later_failure_is_only_a_finding() {
+    let (cluster, _) = cluster().await;
+    let admin = Operator::of(&cluster);
+    let service = Service::start(cluster.folder().join("agent")).await;
+    let (mut agent, _) = agent(&cluster, &SETTINGS.replace("SERVICE", &service.address));
+    let waiting = format!(
+        "until [ -e {:?} ]; do sleep 0.05; done\n{RELOAD}",
+        agent.join("go")
+    );
+    agent.write_script("reload", &waiting).unwrap();
+    let status = async |field: &str, text: &str| {
+        let shown = wait::until(text, 3 * TIMEOUT, || async {
+            let node = &admin.json("certificate status web").await["nodes"][0];
+            node[field].as_str()?.contains(text).then_some(())
+        });
+        shown.await.unwrap();
+    };
+    let served =
+        || ["fullchain.pem", "key.pem"].map(|name| cluster.folder().join("agent").join(name));
+    Issued::new(&cluster, "first", "90d")
+        .await
+        .store(&cluster)
+        .await;
+    agent.start().unwrap();
+    status("installed", "pending").await;
+    agent.write("go", "").unwrap();
+    status("served", "first").await;
+    let first = served().map(|file| fs::read(file).unwrap());
+    let second = Issued::new(&cluster, "second", "90d").await;
+    second.store(&cluster).await;
+    status("served", "second").await;
+    admin.ok("fleet --wait 30s").await;
+
+    let ran = agent.read("ran");
+    let serve = |contents: &[Vec<u8>; 2]| {
+        for (file, content) in served().iter().zip(contents) {
+            fs::write(file, content).unwrap();
+        }
+    };
+    let newest = served().map(|file| fs::read(file).unwrap());
+    serve(&first);
+    status("problem", "uses another certificate").await;
+    assert_eq!(admin.run("fleet --check").await.code, Some(1));
+    crate::reports::finding(&admin, "certificate-not-served", true).await;
+    serve(&newest);
+    admin.ok("fleet --wait 90s").await;
+    assert!(second.is_in(&agent, "web/current/fullchain.pem"));
+    assert_eq!(agent.read("ran"), ran);
 }

@@ -67,6 +67,7 @@ const POLICY: Requirement = operators("roles and identities");
 const MONITORING: Requirement = operators("findings and alerts");
 const APPROVALS: Requirement = operators("the approval of changes");
 const ESCROW: Requirement = operators("escrow");
+const READERS: Requirement = operators("the readers of a key");
 const RETENTION: Requirement = operators("compaction and retention");
 
 pub(super) const METHODS: &[Method] = &[
@@ -264,6 +265,8 @@ pub(super) const METHODS: &[Method] = &[
         Route::Read,
         keys(authorize::fleet_list),
     ),
+    // The nodes name the readers that the agent may list, not those that its caller may.
+    row("holdfast.v1.Fleet/Readers", Route::Read, READERS),
     row(
         "holdfast.v1.Fleet/Forget",
         Route::Write,

@@ -7,6 +7,7 @@ use holdfast_client::{
 use holdfast_model::{
     advice::{forget_command, quoted},
     key_life::Version,
+    reader::Uptake,
     report::ItemKind,
 };
 use serde_json::{Value as Json, json};
@@ -34,7 +35,11 @@ impl Status {
         let found = client.certificates().get(&self.name).await?;
         let found = found.ok_or_else(|| missing(&self.name))?;
         let newest = in_use(&found);
-        let fleet = client.fleet().list(self.name.prefix()).await?;
+        let prefix = self.name.prefix();
+        let mut fleet = client.fleet().list(prefix.clone()).await?;
+        fleet
+            .entries
+            .retain(|it| it.report.subject.prefix().starts_with(prefix.as_bytes()));
         let nodes: Vec<Installed> = fleet
             .entries
             .iter()
@@ -96,9 +101,10 @@ impl Status {
 /// What an agent reports about the certificate.
 pub(crate) struct Installed {
     pub(crate) node: String,
-    /// `newest`, `older` or `none`, or `unknown` if the agent is silent.
+    /// `newest`, `older` or `none`; `pending` until the hook and the probe have ended with the newest; `unknown` if the agent
+    /// is silent.
     pub(crate) state: &'static str,
-    /// It has the newest, and neither its hook nor its probe has failed.
+    /// It has loaded the newest.
     pub(crate) is_current: bool,
     identity: String,
     sha256: Option<String>,
@@ -119,9 +125,13 @@ impl Installed {
         let node = entry.report.node.clone();
         let lacks_next = lacks_next(entry, stored);
         let is_silent = entry.standing() == Standing::Stale;
+        // The fingerprint tells which certificate it has, so this is about the rest.
+        let uptake = entry.report.uptake(entry.report.revision);
+        let probe = item(ItemKind::Served).filter(|served| served.failed);
         let problems = [
             is_silent.then(|| format!("no report for {}", duration::show(entry.heard))),
             lacks_next.then(|| "it lacks the next version".to_owned()),
+            probe.map(|failed| failed.result.clone()),
             Some(entry.report.detail.clone()).filter(|detail| !detail.is_empty()),
         ];
         let problem = Vec::from_iter(problems.into_iter().flatten()).join("; ");
@@ -129,15 +139,20 @@ impl Installed {
             _ if is_silent => "unknown",
             None => "none",
             Some(installed) if Some(installed.as_str()) == in_use(stored) && !lacks_next => {
-                "newest"
+                if uptake == Uptake::Unchecked {
+                    "pending"
+                } else {
+                    "newest"
+                }
             }
             Some(_) => "older",
         };
         let is_rejected = entry.standing() == Standing::Rejected;
-        let has_hook_failed = item(ItemKind::Hook).is_some_and(|hook| hook.failed);
         // The agent reports the result for the version that it has gone back to.
         let hook = if is_rejected && ItemKind::HookSucceeded.is_in(&entry.report.items) {
             "the newest version has failed".to_owned()
+        } else if probe.is_some() {
+            "a later probe has failed".to_owned()
         } else {
             result(ItemKind::Hook)
         };
@@ -148,7 +163,7 @@ impl Installed {
         Self {
             node: node.unwrap_or_else(|| entry.instance.clone()),
             state,
-            is_current: state == "newest" && !is_rejected && !has_hook_failed,
+            is_current: state == "newest" && !is_rejected && uptake.progress().has_loaded(),
             identity: entry.identity.clone(),
             sha256,
             certificate,

@@ -1,28 +1,26 @@
 //! `fleet`: which services and agents use which revision, and why some do not use the newest.
 
 mod forget;
+mod list;
 mod lost_keys;
+mod readers;
 pub(crate) mod show;
 
 use std::process::ExitCode;
 
 use clap::Subcommand;
-use holdfast_client::{Client, FleetEntry, Standing};
+use holdfast_client::Client;
 use serde_json::json;
 
-use crate::{
-    convert::{
-        arguments::consistency,
-        prefix::{self, PrefixArgument},
-    },
-    error::CommandError,
-    session::Session,
-};
+use self::list::List;
+use crate::{error::CommandError, session::Session};
 
 /// Show which revision of their settings services use, and why some do not use the newest
 ///
 /// Problems are listed first. Services report every minute; one that has not reported for three minutes is
 /// stale. Reports are kept for 30 days.
+///
+/// For a key, the list has all its readers, and shows whether each has loaded the present value.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Fleet {
     #[command(subcommand)]
@@ -30,25 +28,6 @@ pub(crate) struct Fleet {
 
     #[command(flatten)]
     list: List,
-}
-
-#[derive(Debug, Default, PartialEq, clap::Args)]
-#[command(mut_arg(
-    "prefix",
-    prefix::optional("Show only settings and sets of files with this prefix [default: all]")
-))]
-struct List {
-    #[command(flatten)]
-    prefix: PrefixArgument,
-
-    /// Exit with 1 unless there are reports and all of them show the newest revision, without overrides and
-    /// problems
-    #[arg(long)]
-    check: bool,
-
-    /// Read from the connected node, which may be outdated; works without a quorum
-    #[arg(long)]
-    local: bool,
 }
 
 #[derive(Debug, Subcommand)]
@@ -85,24 +64,6 @@ impl Fleet {
             Action::AcceptRevert => accept_revert(session, &session.connect().await?).await?,
         }
         Ok(ExitCode::SUCCESS)
-    }
-}
-
-impl List {
-    async fn run(self, session: &Session) -> Result<ExitCode, CommandError> {
-        let prefix = self.prefix.beginning();
-        let fleet = session.connect().await?.fleet();
-        let fleet = fleet
-            .list_with(prefix.to_owned(), consistency(self.local))
-            .await?;
-        show::show(session, prefix, &fleet)?;
-        let is_current = |entry: &FleetEntry| entry.standing() == Standing::Applied;
-        let all_current = !fleet.entries.is_empty() && fleet.entries.iter().all(is_current);
-        Ok(if self.check && !all_current {
-            ExitCode::FAILURE
-        } else {
-            ExitCode::SUCCESS
-        })
     }
 }
 

@@ -1,11 +1,13 @@
 //! Which service uses which revision of its configuration.
 
+use std::collections::BTreeSet;
+
 use holdfast_client::{Capability, FleetEntry, Standing};
 use maud::{Markup, html};
 
 use super::{Outcome, Reply};
 use crate::{
-    command::config::fleet::show::{instance, problems, revision, summary},
+    command::config::fleet::show::{instance, problems, revision, subject, summary},
     console::{
         request::Request,
         state::Console,
@@ -33,6 +35,15 @@ pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
             .entries
             .extend(console.client.fleet().list(other.clone()).await?.entries);
     }
+    // A set is listed under each of its prefixes.
+    let mut seen = BTreeSet::new();
+    fleet.entries.retain(|it| {
+        seen.insert((
+            it.identity.clone(),
+            it.instance.clone(),
+            it.report.subject.clone(),
+        ))
+    });
     fleet.entries.retain(|entry| {
         format!("{} {}", instance(entry), entry.identity)
             .to_lowercase()
@@ -73,7 +84,7 @@ fn row(entry: &FleetEntry) -> Markup {
     html! {
         tr {
             td { (tone.badge(entry.standing().as_str())) }
-            td.wrap { (escape(&entry.report.subject.to_string())) }
+            td.wrap { (escape(&subject(entry))) }
             td.wrap { (escape(&instance(entry))) }
             td { (entry.identity) }
             td { (revision(entry)) }

@@ -208,6 +208,10 @@ impl ReportQueue {
         refused.cloned()
     }
 
+    pub(super) fn run(&self) -> u64 {
+        self.run
+    }
+
     pub(super) fn instance(&self) -> &str {
         &self.instance
     }

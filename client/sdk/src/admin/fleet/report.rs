@@ -2,12 +2,15 @@
 //! values.
 
 use std::{
-    fmt,
+    fmt, iter,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 use bytes::Bytes;
-use holdfast_model::report::{Item, ItemKind};
+use holdfast_model::{
+    reader::{Evidence, Uptake},
+    report::{Item, ItemKind},
+};
 use holdfast_proto::{limits, v1};
 
 /// The subject of a report: the configuration under a prefix, or a file set generated from it.
@@ -129,6 +132,10 @@ impl Item for ReportItem {
     fn texts(&self) -> (&str, &str) {
         (&self.name, &self.result)
     }
+
+    fn has_failed(&self) -> bool {
+        self.failed
+    }
 }
 
 impl Report {
@@ -166,6 +173,29 @@ impl Report {
             state: ReportState::Pending,
             ..Self::rejected(subject, revision, offered, why)
         }
+    }
+
+    /// The prefix of the subject, and the further prefixes of a file set.
+    pub fn prefixes(&self) -> impl Iterator<Item = &[u8]> {
+        let further = self.items.iter().filter(|it| ItemKind::Prefix.matches(*it));
+        iter::once(self.subject.prefix()).chain(further.map(|item| item.result.as_bytes()))
+    }
+
+    /// Whether one of the prefixes covers a key.
+    pub fn covers(&self, key: impl AsRef<[u8]>) -> bool {
+        self.prefixes().any(|it| key.as_ref().starts_with(it))
+    }
+
+    /// How far the instance has come with a revision.
+    #[doc(hidden)]
+    pub fn uptake(&self, revision: u64) -> Uptake<'_, ReportItem> {
+        let evidence = Evidence {
+            state: self.state.to_wire(),
+            revision: self.revision,
+            offered: self.offered,
+            items: &self.items,
+        };
+        evidence.uptake(revision)
     }
 
     /// Compares two reports without their ages.

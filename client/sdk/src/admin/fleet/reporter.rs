@@ -152,10 +152,9 @@ impl Reporter {
             set: Some(subject.set_name().unwrap_or_default().to_owned()),
             stale: false,
         };
-        let forgotten = client
-            .fleet()
-            .forget(subject.prefix().to_vec(), options)
-            .await;
+        let (prefix, run) = (subject.prefix().to_vec(), self.shared.queue.lock().run());
+        let fleet = client.fleet();
+        let forgotten = fleet.forget_of_run(prefix.into(), options, run).await;
         matches!(forgotten, Ok(_) | Err(WriteError::Denied { .. }))
     }
 

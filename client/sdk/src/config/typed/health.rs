@@ -1,4 +1,4 @@
-//! The health that a service reports, and whether it has checked it with the values of a rollout.
+//! The health that a service reports, and whether it has checked it with its present values.
 
 use holdfast_model::report::ItemKind;
 
@@ -13,7 +13,7 @@ pub(super) struct Health {
     results: u32,
     /// Whether the service checks also while its values do not change.
     is_regular: bool,
-    /// Results that are still missing for the values of a rollout.
+    /// Results that are still missing for the present values.
     missing: u32,
     /// Whether the service has been unhealthy since before these values.
     was_unhealthy: bool,
@@ -29,9 +29,9 @@ impl Health {
     }
 
     /// The next regular result may come from a check that began before, so only the one after it counts.
-    pub(super) fn values_changed(&mut self, by_rollout: bool) {
+    pub(super) fn values_changed(&mut self) {
         self.results = 0;
-        if by_rollout && self.latest.is_some() {
+        if self.latest.is_some() {
             self.missing = if self.is_regular { 2 } else { 1 };
             self.was_unhealthy = matches!(self.latest, Some(Err(_)));
         }
@@ -42,7 +42,7 @@ impl Health {
         Some((self.latest.clone()?, self.results > 0))
     }
 
-    /// An earlier failure is still reported, together with the mark that makes a rollout wait.
+    /// An earlier failure is still reported, together with the mark that makes rollouts and rotations wait.
     pub(super) fn items(&self) -> Vec<ReportItem> {
         let item = |result: String, failed| ReportItem {
             name: ItemKind::Health.name().to_owned(),
@@ -67,11 +67,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_failure_from_before_a_rollout_does_not_count_but_a_new_one_does() {
+    fn a_failure_from_before_a_change_does_not_count_but_a_new_one_does() {
         for (earlier, is_unchecked) in [(Err("old".to_owned()), true), (Ok(()), false)] {
             let mut health = Health::default();
             (0..2).for_each(|_| health.record(earlier.clone()));
-            health.values_changed(true);
+            health.values_changed();
             health.record(Err("why".to_owned()));
             assert!(health.items().iter().any(|item| item.failed));
             assert_eq!(
@@ -84,11 +84,11 @@ mod tests {
     }
 
     #[test]
-    fn a_check_that_may_have_begun_before_a_rollout_does_not_count() {
+    fn a_check_that_may_have_begun_before_a_change_does_not_count() {
         for (earlier, needed) in [(1, 1), (2, 2)] {
             let mut health = Health::default();
             (0..earlier).for_each(|_| health.record(Ok(())));
-            health.values_changed(true);
+            health.values_changed();
             for _ in 0..needed {
                 assert_eq!(health.items().last().unwrap().result, "not checked yet");
                 health.record(Ok(()));

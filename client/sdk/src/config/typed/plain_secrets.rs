@@ -46,7 +46,7 @@ pub(super) async fn readable_by_all(
         others.retain(|entry| !has_own_name(entry));
     }
     keys.retain(|key| {
-        let may_read = |it: &&FleetEntry| key.as_bytes().starts_with(it.report.subject.prefix());
+        let may_read = |it: &&FleetEntry| it.report.covers(key.as_bytes());
         let fingerprint = fingerprint(key);
         let is_listed =
             |item: &ReportItem| ItemKind::PlainSecret.matches(item) && item.digest == fingerprint;

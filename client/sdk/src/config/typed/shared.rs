@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::{ConfigError, Explanation, Rejected, health};
-use crate::{Layer, Mirror, Override};
+use crate::{Mirror, Override};
 
 pub(super) struct Shared<T> {
     pub(super) loaded: ArcSwap<Loaded<T>>,
@@ -83,15 +83,8 @@ impl<T> Shared<T> {
         let (value, revision) = (Arc::clone(&loaded.value), loaded.revision);
         // Before the new revision can be reported.
         let before = self.loaded.load_full();
-        let sources = loaded.sources.iter();
-        let changed: Vec<_> = sources
-            .filter(|(field, source)| before.sources.get(*field) != Some(source))
-            .collect();
         if before.sources != loaded.sources {
-            let is_staged = |layer: &Layer| matches!(layer, Layer::Role(name) if name == holdfast_model::rollout::ROLE);
-            let by_rollout = changed.iter().any(|(_, source)| is_staged(&source.layer));
-            self.health
-                .send_modify(|health| health.values_changed(by_rollout));
+            self.health.send_modify(health::Health::values_changed);
         }
         let is_new = (&before.sources, &before.active_override)
             != (&loaded.sources, &loaded.active_override);

@@ -35,6 +35,13 @@ impl v1::fleet_server::Fleet for Context {
         not_simulated()
     }
 
+    async fn readers(
+        &self,
+        _: Request<v1::FleetReadersRequest>,
+    ) -> Result<Response<v1::FleetReadersResponse>, Status> {
+        not_simulated()
+    }
+
     async fn forget(
         &self,
         _: Request<v1::FleetForgetRequest>,

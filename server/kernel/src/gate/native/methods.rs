@@ -149,6 +149,7 @@ pub(super) const METHODS: &[Method] = &[
     Method::new("holdfast.v1.Access/Can", Required::Certificate),
     Method::new("holdfast.v1.Fleet/Report", keys(&[Read])),
     Method::new("holdfast.v1.Fleet/List", keys(&[List])),
+    Method::new("holdfast.v1.Fleet/Readers", keys(&[List])),
     // Without further rights only for the caller's own reports.
     Method::new("holdfast.v1.Fleet/Forget", keys(&[Read, Delete])),
     // Every reader of a configuration has to know whose overrides are valid.

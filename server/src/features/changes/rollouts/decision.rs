@@ -8,10 +8,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use holdfast_core::{Report, State};
 use holdfast_model::{
     app::AppName,
+    reader::Uptake,
     report::ItemKind,
     rollout::{Rollout, RolloutState, SILENT_MS},
 };
 use holdfast_proto::{KeyRange, v1::FleetState};
+
+use super::overrides::Overrides;
+use crate::features::fleet::readers;
 
 /// The next step of the leader.
 #[derive(Debug, PartialEq, Eq)]
@@ -64,11 +68,11 @@ impl Instances {
         let written_at = |key: String| Some(state.get(key.as_bytes())?.meta.at);
         let began_at = rollout.staged_keys().filter_map(written_at).max();
         let asked_at = began_at.max(written_at(rollout.instances_key()));
-        let reports = state.fleet().reports(rollout.prefix.as_bytes());
-        let reports = Vec::from_iter(reports.filter(|(key, stored)| {
-            let takes_part = ItemKind::Rollouts.is_in(stored.report.items());
-            key.prefix[..] == *rollout.prefix.as_bytes() && takes_part
-        }));
+        let reports = state.fleet().reports_on(rollout.prefix.as_bytes());
+        let reports = Vec::from_iter(
+            reports.filter(|(_, stored)| ItemKind::Rollouts.is_in(stored.report.items())),
+        );
+        let overrides = Overrides::of(state, rollout);
         let answer_ms = rollout.wait_ms.max(MIN_ANSWER_MS);
         let is_answer_due = began_at
             .is_some_and(|at| now_ms.saturating_sub(at.as_millis()) > answer_ms)
@@ -89,16 +93,7 @@ impl Instances {
                 Instance::of(rollout, &stored.report, selected_at)
             };
             awaits_report |= instance != Instance::Silent && Some(stored.received_at) < asked_at;
-            let layers: Vec<String> = stored.report.layers().collect();
-            let is_overridden = |key: &&String| {
-                layers
-                    .iter()
-                    .any(|layer| state.get(format!("{key}@{layer}").as_bytes()).is_some())
-            };
-            overridden.insert(
-                key.instance.to_string(),
-                rollout.keys.keys().filter(is_overridden).count(),
-            );
+            overridden.insert(key.instance.to_string(), overrides.count(&stored.report));
             let known = instances.entry(key.instance.to_string());
             known.or_insert(Instance::Silent).add(instance);
         }
@@ -128,23 +123,18 @@ impl Instance {
 
     fn of(rollout: &Rollout, report: &Report, selected_at: u64) -> Self {
         let news = news(rollout);
-        if report.state() == FleetState::Rejected && report.offered() >= selected_at {
-            return Self::Fails(format!("rejected {news}: {}", report.detail()));
-        }
-        if report.revision() < selected_at {
-            return Self::Pending(report.detail().to_owned());
-        }
-        let mut items = report.items().iter();
-        let is_unchecked = ItemKind::HealthUnchecked.is_in(report.items());
-        let awaits_hook = ItemKind::HookNotRun.is_in(report.items());
-        // A failed check beside that mark was of earlier values.
-        match items.find(|item| item.failed && !(is_unchecked && ItemKind::Health.matches(*item))) {
-            Some(item) if is_of_app(rollout) => {
+        // Also the rejection of a later change is a problem that nobody can tell from one with the new values.
+        let is_rejecting =
+            report.state() == FleetState::Rejected && report.offered() >= selected_at;
+        match readers::uptake(report, selected_at) {
+            _ if is_rejecting => Self::Fails(format!("rejected {news}: {}", report.detail())),
+            Uptake::Missing | Uptake::Rejected => Self::Pending(report.detail().to_owned()),
+            Uptake::Failed(item) if is_of_app(rollout) => {
                 Self::Fails(format!("failed with {news}: {}", item.result))
             }
-            Some(item) => Self::Fails(format!("{}: {}", item.name, item.result)),
-            None if is_unchecked || awaits_hook => Self::Unchecked,
-            None => Self::Works,
+            Uptake::Failed(item) => Self::Fails(format!("{}: {}", item.name, item.result)),
+            Uptake::Unchecked => Self::Unchecked,
+            Uptake::Loaded | Uptake::Healthy => Self::Works,
         }
     }
 }

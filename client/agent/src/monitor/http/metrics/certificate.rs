@@ -50,6 +50,6 @@ fn describe() {
     );
     describe_gauge!(
         "holdfast_agent_certificate_served_expiry_seconds",
-        "time until the certificate expires that the probed service used after the last hook"
+        "time until the certificate expires that the probed service used at the last probe"
     );
 }

@@ -96,7 +96,7 @@ pub(crate) async fn reports(client: &Client, key: &Key) -> Vec<FleetEntry> {
     }
     let fleet = client.fleet().list(range.start().to_vec()).await;
     let mut entries = fleet.map(|fleet| fleet.entries).unwrap_or_default();
-    entries.retain(|entry| key.as_bytes().starts_with(entry.report.subject.prefix()));
+    entries.retain(|entry| entry.report.covers(key.as_bytes()));
     entries
 }
 

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use holdfast_client::{Fleet, FleetEntry, ReportState, Standing, Timestamp};
+use holdfast_model::{certificate::CertificateName, reader::Uptake, report::ItemKind};
 use serde_json::{Value as Json, json};
 
 use crate::{
@@ -27,29 +28,32 @@ pub(crate) fn show(session: &Session, prefix: &str, fleet: &Fleet) -> Result<(),
         ));
         return Ok(());
     }
-    let rows = fleet.entries.iter().map(|entry| {
-        [
-            entry.standing().as_str().to_owned(),
-            entry.report.subject.to_string(),
-            entry.identity.clone(),
-            instance(entry),
-            revision(entry),
-            format!("{} ago", duration::show(entry.heard)),
-            problems(entry).join("; "),
-        ]
-    });
-    let headings = [
-        "STATE",
-        "SUBJECT",
-        "IDENTITY",
-        "INSTANCE",
-        "REVISION",
-        "LAST REPORT",
-        "PROBLEM",
-    ];
-    output.rows(headings, rows.collect())?;
+    let rows = fleet.entries.iter();
+    let rows = rows.map(|entry| row(entry.standing().as_str(), entry));
+    output.rows(HEADINGS, rows.collect())?;
     output.info(summary(fleet));
     Ok(())
+}
+
+pub(super) fn row(state: &str, entry: &FleetEntry) -> [String; 7] {
+    [
+        state.to_owned(),
+        subject(entry),
+        entry.identity.clone(),
+        instance(entry),
+        revision(entry),
+        format!("{} ago", duration::show(entry.heard)),
+        problems(entry).join("; "),
+    ]
+}
+
+/// With the further prefixes of a set, except those that hold the parts of a certificate.
+pub(crate) fn subject(entry: &FleetEntry) -> String {
+    let further = entry.report.prefixes().skip(1).map(String::from_utf8_lossy);
+    let further = further.filter(|prefix| !prefix.starts_with(CertificateName::PREFIX));
+    further.fold(entry.report.subject.to_string(), |all, prefix| {
+        format!("{all}, {prefix}")
+    })
 }
 
 /// The instance, with the node whose overrides apply unless the name contains it.
@@ -107,6 +111,13 @@ pub(crate) fn problems(entry: &FleetEntry) -> Vec<String> {
     if entry.standing() == Standing::Behind {
         problems.push("does not use the newest revision and reports no reason".to_owned());
     }
+    if report.uptake(entry.newest) == Uptake::Unchecked {
+        problems.push(if ItemKind::HookNotRun.is_in(&report.items) {
+            "its hook or probe has not ended yet".to_owned()
+        } else {
+            "has not checked its health with the new values yet".to_owned()
+        });
+    }
     if let Some(one) = &report.override_in_use {
         problems.push(format!(
             "EMERGENCY OVERRIDE by {} until {}: {}",
@@ -157,7 +168,7 @@ fn fleet_json(fleet: &Fleet) -> Json {
     })
 }
 
-fn entry_json(entry: &FleetEntry) -> Json {
+pub(super) fn entry_json(entry: &FleetEntry) -> Json {
     let report = &entry.report;
     let non_zero = |revision: u64| (revision != 0).then_some(revision);
     let items = report.items.iter().map(|item| {
@@ -171,6 +182,7 @@ fn entry_json(entry: &FleetEntry) -> Json {
     let fields = json!({
         "standing": entry.standing().as_str(),
         "prefix": String::from_utf8_lossy(report.subject.prefix()),
+        "prefixes": Vec::from_iter(report.prefixes().map(String::from_utf8_lossy)),
         "set": report.subject.set_name(),
         "identity": entry.identity,
         "instance": entry.instance,
@@ -203,6 +215,15 @@ fn entry_json(entry: &FleetEntry) -> Json {
     join(fields, exact)
 }
 
+pub(super) const HEADINGS: [&str; 7] = [
+    "STATE",
+    "SUBJECT",
+    "IDENTITY",
+    "INSTANCE",
+    "REVISION",
+    "LAST REPORT",
+    "PROBLEM",
+];
 /// Clients confirm their copy far more often than this.
 const OUTDATED_AFTER: Duration = Duration::from_secs(30);
 

@@ -124,7 +124,7 @@ pub(crate) async fn instances(
     };
     let running = fleet.entries.iter().filter(|entry| {
         entry.standing() != Standing::Stale
-            && entry.report.subject.prefix() == prefix.as_bytes()
+            && entry.report.prefixes().any(|it| it == prefix.as_bytes())
             && entry
                 .report
                 .items

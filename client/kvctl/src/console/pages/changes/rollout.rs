@@ -87,7 +87,7 @@ pub(in crate::console::pages) async fn show(console: &Console, request: &Request
     } else {
         Vec::new()
     };
-    entries.retain(|entry| entry.report.subject.prefix() == prefix.as_bytes());
+    entries.retain(|entry| entry.report.prefixes().any(|it| it == prefix.as_bytes()));
     entries.sort_by_key(|entry| !rollout.instances.contains(&entry.instance));
     let (shown, links) = paged(&entries, request, link(&prefix))?;
     let read = async |key: String| match Key::new(key) {
@@ -162,7 +162,9 @@ fn progress(rollout: &Rollout, selected_at: u64, entry: &FleetEntry) -> Markup {
         standing @ (Standing::Rejected | Standing::Stale) => (Tone::Bad, standing.as_str()),
         _ if rollout.state == RolloutState::Finished => (Tone::Good, "new"),
         _ if !is_selected => (Tone::Neutral, "previous"),
-        _ if entry.report.revision < selected_at => (Tone::Warning, "changing"),
+        _ if !entry.report.uptake(selected_at).progress().has_loaded() => {
+            (Tone::Warning, "changing")
+        }
         _ => (Tone::Good, "new"),
     };
     let health = ItemKind::Health.find(&entry.report.items);
