@@ -322,7 +322,7 @@ async fn a_certificate_is_pending_until_its_probe_and_a_later_failure_is_only_a_
         || ["fullchain.pem", "key.pem"].map(|name| cluster.folder().join("agent").join(name));
     Issued::new(&cluster, "first", "90d")
         .await
-        .store(&cluster)
+        .import(&cluster)
         .await;
     agent.start().unwrap();
     status("installed", "pending").await;
@@ -330,7 +330,7 @@ async fn a_certificate_is_pending_until_its_probe_and_a_later_failure_is_only_a_
     status("served", "first").await;
     let first = served().map(|file| fs::read(file).unwrap());
     let second = Issued::new(&cluster, "second", "90d").await;
-    second.store(&cluster).await;
+    second.import(&cluster).await;
     status("served", "second").await;
     admin.ok("fleet --wait 30s").await;
 
