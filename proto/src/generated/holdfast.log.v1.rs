@@ -379,6 +379,9 @@ pub struct VersionWrap {
     pub epoch: u64,
     #[prost(bytes = "bytes", tag = "4")]
     pub wrap: ::prost::bytes::Bytes,
+    /// only in snapshots; from cluster version 6 on
+    #[prost(message, optional, tag = "5")]
+    pub meta: ::core::option::Option<super::super::v1::SecretMeta>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SecretDestroy {

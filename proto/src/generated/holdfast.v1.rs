@@ -574,6 +574,9 @@ pub struct PutOperation {
     /// absent: that of the present secret, if the plaintext fits it
     #[prost(enumeration = "SecretType", optional, tag = "10")]
     pub secret_type: ::core::option::Option<i32>,
+    /// only with `secret`; as in SecretPutRequest
+    #[prost(uint64, tag = "11")]
+    pub secret_expires_at_ms: u64,
 }
 /// What a sealed value was encrypted for. If the key or the keyring has changed since, the put is refused and the
 /// node encrypts the value again.
@@ -588,6 +591,19 @@ pub struct Seal {
     /// the data key, wrapped by the epoch key
     #[prost(bytes = "bytes", tag = "3")]
     pub wrap: ::prost::bytes::Bytes,
+    /// from cluster version 6 on
+    #[prost(message, optional, tag = "4")]
+    pub meta: ::core::option::Option<SecretMeta>,
+}
+/// What is known about the value of a secret. Its copies keep it.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SecretMeta {
+    /// 0: never
+    #[prost(uint64, tag = "1")]
+    pub expires_at_ms: u64,
+    /// of a copy, as by a rollback or an approval: the revision that first stored the value; else 0
+    #[prost(uint64, tag = "2")]
+    pub origin: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteOperation {
@@ -6500,6 +6516,9 @@ pub struct SecretPutRequest {
     /// as in SecretTransactRequest
     #[prost(bool, tag = "9")]
     pub encrypt_overrides: bool,
+    /// When the value stops working, in ms since 1970-01-01 UTC; 0: never. Requires cluster version 6; older nodes ignore it.
+    #[prost(uint64, tag = "10")]
+    pub expires_at_ms: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SecretPutResponse {
@@ -6675,6 +6694,58 @@ pub struct FolderVersion {
     #[prost(bool, tag = "4")]
     pub destroyed: bool,
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ExpiriesRequest {
+    /// at most 512
+    #[prost(message, repeated, tag = "1")]
+    pub versions: ::prost::alloc::vec::Vec<SecretVersion>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SecretVersion {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    /// the one that has written it
+    #[prost(uint64, tag = "2")]
+    pub revision: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ExpiriesResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<Header>,
+    /// in the order of the versions; 0: never, or the version can no longer be decrypted
+    #[prost(uint64, repeated, tag = "2")]
+    pub expires_at_ms: ::prost::alloc::vec::Vec<u64>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct KnownToRequest {
+    /// "client/NAME"
+    #[prost(string, tag = "1")]
+    pub identity: ::prost::alloc::string::String,
+    /// at most 512
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// What the audit log has about these keys, their overrides, and their secrets in proposals and rollouts.
+    #[prost(message, repeated, tag = "3")]
+    pub seen: ::prost::alloc::vec::Vec<SeenVersions>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SeenVersions {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    /// revisions
+    #[prost(uint64, repeated, tag = "2")]
+    pub revealed: ::prost::alloc::vec::Vec<u64>,
+    #[prost(uint64, repeated, tag = "3")]
+    pub written: ::prost::alloc::vec::Vec<u64>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct KnownToResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<Header>,
+    /// in the order of the keys
+    #[prost(enumeration = "Knowledge", repeated, tag = "2")]
+    pub knowledge: ::prost::alloc::vec::Vec<i32>,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SecretDestroyRequest {
     #[prost(message, optional, tag = "1")]
@@ -6720,6 +6791,41 @@ pub struct ForgetHistoryResponse {
     /// number of removed proposals
     #[prost(uint64, tag = "3")]
     pub proposals: u64,
+}
+/// Whether an identity knows the present value of a secret. The later ones take precedence.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Knowledge {
+    None = 0,
+    /// it knows another version, which the caller may not reveal
+    NotCompared = 1,
+    /// the value is a copy, and the identity knows a version that is gone and may have had it
+    Possible = 2,
+    Certain = 3,
+}
+impl Knowledge {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::None => "KNOWLEDGE_NONE",
+            Self::NotCompared => "KNOWLEDGE_NOT_COMPARED",
+            Self::Possible => "KNOWLEDGE_POSSIBLE",
+            Self::Certain => "KNOWLEDGE_CERTAIN",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "KNOWLEDGE_NONE" => Some(Self::None),
+            "KNOWLEDGE_NOT_COMPARED" => Some(Self::NotCompared),
+            "KNOWLEDGE_POSSIBLE" => Some(Self::Possible),
+            "KNOWLEDGE_CERTAIN" => Some(Self::Certain),
+            _ => None,
+        }
+    }
 }
 /// What a destruction does to the overrides of its key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -6994,6 +7100,56 @@ pub mod secrets_client {
                 .insert(GrpcMethod::new("holdfast.v1.Secrets", "FolderHistory"));
             self.inner.unary(req, path, codec).await
         }
+        /// When versions of secrets expire.
+        pub async fn expiries(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ExpiriesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ExpiriesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Secrets/Expiries",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Secrets", "Expiries"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Which present secrets have a value that an identity has revealed or written.
+        pub async fn known_to(
+            &mut self,
+            request: impl tonic::IntoRequest<super::KnownToRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::KnownToResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Secrets/KnownTo",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Secrets", "KnownTo"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Destroys the data keys of versions, so that they can never be decrypted again.
         pub async fn destroy(
             &mut self,
@@ -7107,6 +7263,19 @@ pub mod secrets_server {
             tonic::Response<super::FolderHistoryResponse>,
             tonic::Status,
         >;
+        /// When versions of secrets expire.
+        async fn expiries(
+            &self,
+            request: tonic::Request<super::ExpiriesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ExpiriesResponse>,
+            tonic::Status,
+        >;
+        /// Which present secrets have a value that an identity has revealed or written.
+        async fn known_to(
+            &self,
+            request: tonic::Request<super::KnownToRequest>,
+        ) -> std::result::Result<tonic::Response<super::KnownToResponse>, tonic::Status>;
         /// Destroys the data keys of versions, so that they can never be decrypted again.
         async fn destroy(
             &self,
@@ -7452,6 +7621,92 @@ pub mod secrets_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = FolderHistorySvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.Secrets/Expiries" => {
+                    #[allow(non_camel_case_types)]
+                    struct ExpiriesSvc<T: Secrets>(pub Arc<T>);
+                    impl<T: Secrets> tonic::server::UnaryService<super::ExpiriesRequest>
+                    for ExpiriesSvc<T> {
+                        type Response = super::ExpiriesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ExpiriesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Secrets>::expiries(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ExpiriesSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.Secrets/KnownTo" => {
+                    #[allow(non_camel_case_types)]
+                    struct KnownToSvc<T: Secrets>(pub Arc<T>);
+                    impl<T: Secrets> tonic::server::UnaryService<super::KnownToRequest>
+                    for KnownToSvc<T> {
+                        type Response = super::KnownToResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::KnownToRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Secrets>::known_to(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = KnownToSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -8505,6 +8760,9 @@ pub struct AuditSearchResponse {
     /// which records are or may be missing; in the last response
     #[prost(string, repeated, tag = "4")]
     pub gaps: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// the time from which on the logs of all members are kept; in the first response
+    #[prost(uint64, tag = "5")]
+    pub reach_ms: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AuditVerifyRequest {
@@ -9205,7 +9463,7 @@ pub struct WaitingMachine {
     pub rejected: bool,
 }
 /// A client's certificate and its renewals, which all have the same key.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct IdentityCertificate {
     /// the first 8 bytes of the BLAKE3-256 of its SubjectPublicKeyInfo
     #[prost(fixed64, tag = "1")]
@@ -9228,6 +9486,9 @@ pub struct IdentityCertificate {
     /// by the client itself
     #[prost(bool, tag = "8")]
     pub renewed: bool,
+    /// The administrator who has issued it, or has created its token. Empty: it is from before cluster version 6, or from `kvd`.
+    #[prost(string, tag = "9")]
+    pub issued_by: ::prost::alloc::string::String,
 }
 /// What a token for machines allows. Never contains its secret.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -9517,6 +9778,9 @@ pub struct IdentityListRequest {
     /// only identities for which a machine waits or was rejected
     #[prost(bool, tag = "2")]
     pub only_waiting: bool,
+    /// only the certificates with this `issued_by`, and their identities; empty: no such selection
+    #[prost(string, tag = "3")]
+    pub issued_by: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct IdentityListResponse {

@@ -309,15 +309,20 @@ impl Access for AccessService {
     ) -> Result<Response<v1::IdentityListResponse>, Status> {
         let state = self.newest(&request).await?;
         let only = &request.get_ref().certificates_of;
+        let issuer = &request.get_ref().issued_by;
         let identities = state.access().identities();
         let identities = identities
             .filter(|(identity, _)| only.is_empty() || identity[..] == *only)
             .filter(|(_, known)| !request.get_ref().only_waiting || !known.waiting.is_empty())
             .map(|(identity, known)| {
                 let mut wire = known.to_wire(identity);
-                wire.certificates.retain(|_| !only.is_empty());
+                wire.certificates.retain(|one| match issuer.as_str() {
+                    "" => !only.is_empty(),
+                    issuer => one.issued_by == issuer,
+                });
                 wire
-            });
+            })
+            .filter(|wire| issuer.is_empty() || !wire.certificates.is_empty());
         Ok(Response::new(v1::IdentityListResponse {
             header: self.context.header(state.revision()),
             identities: identities.collect(),

@@ -3,9 +3,11 @@
 //! Raft, the log, snapshots and other nodes see only ciphertext. Each reveal is in the audit log before it is answered.
 
 mod destroy;
+mod expiries;
 mod folder;
 mod folder_history;
 mod forget;
+mod known_to;
 mod overrides;
 mod staged;
 
@@ -64,6 +66,7 @@ impl Secrets for SecretsService {
                 lease: request.lease,
                 secret: Some(Value::Bytes(request.plaintext).into()),
                 secret_type: Some(request.secret_type).filter(|number| *number != 0),
+                secret_expires_at_ms: request.expires_at_ms,
                 ..v1::PutOperation::default()
             }),
             expected: request.expected,
@@ -200,6 +203,24 @@ impl Secrets for SecretsService {
     ) -> Result<Response<v1::FolderHistoryResponse>, Status> {
         let (request, caller, deadline) = unpack(request);
         let response = folder_history::read(&self.context, request, &caller, deadline).await?;
+        Ok(Response::new(response))
+    }
+
+    async fn expiries(
+        &self,
+        request: Request<v1::ExpiriesRequest>,
+    ) -> Result<Response<v1::ExpiriesResponse>, Status> {
+        let (request, caller, deadline) = unpack(request);
+        let response = expiries::read(&self.context, request, &caller, deadline).await?;
+        Ok(Response::new(response))
+    }
+
+    async fn known_to(
+        &self,
+        request: Request<v1::KnownToRequest>,
+    ) -> Result<Response<v1::KnownToResponse>, Status> {
+        let (request, caller, deadline) = unpack(request);
+        let response = known_to::read(&self.context, request, &caller, deadline).await?;
         Ok(Response::new(response))
     }
 

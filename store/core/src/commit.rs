@@ -90,12 +90,14 @@ pub(crate) fn commit(state: &mut State, stamp: &Stamp, staged: Staged, effects: 
         let lease = |entry: &Option<Arc<Entry>>| entry.as_ref().and_then(|entry| entry.meta.lease);
         state.leases.rebind(&key, lease(&before), lease(&now));
         if before.is_some() {
+            state.keyring.expiries.set(&key, None);
             retention::trim(state, &key, effects);
         }
         events.push(ChangeEvent { key, now, before });
     }
     for (key, wrap) in staged.wraps {
         let revision = stamp.revision;
+        state.keyring.expiries.set(&key, wrap.meta.expires);
         state.keyring.insert_wrap(VersionId { key, revision }, wrap);
     }
     state.revision = stamp.revision.get();

@@ -22,12 +22,14 @@ mod perform;
 mod recovery;
 pub(crate) mod row;
 pub(crate) mod secret;
+mod secret_meta;
 
 pub use self::{
     epoch::{EpochBegin, EpochInfo, EpochWrap, MemberWrap},
     holder::NodeKey,
     recovery::{Recovery, RecoverySet},
     secret::{Seal, SealedVersion, Wrap},
+    secret_meta::SecretMeta,
 };
 
 pub(crate) use self::perform::perform;
@@ -50,6 +52,7 @@ pub(crate) struct Keyring {
     pub(crate) recovery: Option<Arc<Recovery>>,
     pub(crate) epochs: OrdMap<u64, Arc<EpochInfo>>,
     wraps: OrdMap<VersionId, Wrap>,
+    pub(crate) expiries: secret_meta::Expiries,
     /// Number of wrapped data keys per epoch, without zeros.
     counts: OrdMap<u64, u64>,
     /// Size of the wrapped data keys, as counted for the state limit, in bytes.

@@ -87,7 +87,7 @@ pub use hash::{Digest, StateHash};
 pub use history::{Difference, KnownDifferences, OlderChanges, OlderEvent};
 pub use keyring::{
     EpochBegin, EpochInfo, EpochWrap, MemberWrap, NodeKey, Recovery, RecoverySet, Seal,
-    SealedVersion, Wrap,
+    SealedVersion, SecretMeta, Wrap,
 };
 pub use lease::{Expiry, Lease};
 pub use limits::Limits;

@@ -187,6 +187,7 @@ impl State {
             ));
         }
         state.check_restored_keyring()?;
+        state.restore_expiries();
         Ok(state)
     }
 

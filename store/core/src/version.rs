@@ -17,7 +17,7 @@ use crate::{
 /// | 3 | the reserve of a full store, limits for the keys of one command or lease, maintenance of services, corrections of the cluster's time, types of secrets, secrets in proposals and rollouts, skips of the versions of folders, sign-ins, waiting and replaced machines |
 /// | 4 | the creation of a role that must be new |
 /// | 5 | the rules of release 0.3.0, transactions of more than 512 operations, the compare of the keys without a lease |
-/// | 6 | the refusal of plaintext for overrides of secrets and for destroyed keys, [`Body::ForgetPlain`](crate::Body::ForgetPlain), the earlier revisions of reports |
+/// | 6 | the refusal of plaintext for overrides of secrets and for destroyed keys, [`Body::ForgetPlain`](crate::Body::ForgetPlain), the earlier revisions of reports, [`SecretMeta`](crate::SecretMeta), the issuers of certificates |
 pub const COMMANDS_VERSION: u32 = 6;
 
 impl State {
@@ -29,6 +29,11 @@ impl State {
             0 => u32::from(causes.any(|cause| cause.member.is_none())),
             stored => stored,
         }
+    }
+
+    /// Whether all members store who has issued the certificate of a client.
+    pub fn records_issuers(&self) -> bool {
+        records_issuers(self.version)
     }
 
     /// Raises the version, unless a member has joined that nobody has asked.
@@ -86,6 +91,16 @@ pub(crate) fn rules_name_keys(version: u32) -> bool {
 /// Whether a replacement of the CA bars only the cluster secret that is in use, and not every one.
 pub(crate) fn bars_secrets(version: u32) -> bool {
     version >= 5
+}
+
+/// Whether a version of a secret can have an expiry and an origin.
+pub(crate) fn keeps_secret_meta(version: u32) -> bool {
+    version >= 6
+}
+
+/// Whether the certificate of a client names who has issued it.
+pub(crate) fn records_issuers(version: u32) -> bool {
+    version >= 6
 }
 
 /// Whether plaintext is refused for every key with a [secrecy](State::secrecy), and not only in place of a secret.

@@ -3,6 +3,11 @@
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use holdfast_proto::{NodeId, Timestamp, v1};
 
+/// The action of a reveal.
+pub const REVEAL: &str = "holdfast.v1.Secrets/Reveal";
+/// The action of a write of a secret, whichever request it comes from.
+pub const SECRET_PUT: &str = "holdfast.v1.Secrets/Put";
+
 /// A record of the audit log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuditRecord {

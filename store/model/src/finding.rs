@@ -119,6 +119,7 @@ pub const IDS: &[&str] = &[
     "rollout-reverted",
     "emergency-change",
     "plain-override",
+    "secret-expiring",
     "service-down",
     "service-unprotected",
     "service-failed",

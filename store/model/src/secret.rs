@@ -2,11 +2,11 @@
 
 pub mod list;
 
-use holdfast_proto::{Value, ValueKind};
+use holdfast_proto::{Key, Value, ValueKind, overrides};
 use holdfast_seal::{Secret, SecretType};
 use serde::de::IgnoredAny;
 
-use crate::{proposal, rollout};
+use crate::{certificate, proposal, rollout};
 
 /// Creates a secret with the content and the type of a value.
 ///
@@ -108,6 +108,17 @@ pub fn final_key(key: &[u8]) -> &[u8] {
     rollout::unstaged(key)
         .or_else(|| proposal::unstaged(key))
         .unwrap_or(key)
+}
+
+/// The same for all keys between which a value commonly moves: a setting with its overrides and their values in proposals and
+/// rollouts, or the versions of a certificate.
+#[doc(hidden)]
+pub fn family(key: &Key) -> Vec<u8> {
+    if let Some((name, _)) = certificate::of_part(key) {
+        return name.prefix().into_bytes();
+    }
+    let key = final_key(key.as_bytes());
+    overrides::setting_of(key).unwrap_or(key).to_vec()
 }
 
 /// Stands for a secret whose plaintext is elsewhere.

@@ -111,6 +111,20 @@ impl Transaction {
         Ok(self)
     }
 
+    /// Lets the secrets that it writes if its conditions hold expire.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_expiring_secrets(mut self, expires: holdfast_proto::Timestamp) -> Self {
+        for step in &mut self.0.then {
+            if let Some(v1::operation::Operation::Put(put)) = &mut step.operation
+                && put.secret.is_some()
+            {
+                put.secret_expires_at_ms = expires.as_millis();
+            }
+        }
+        self
+    }
+
     /// For the servers, which propose some transactions themselves.
     #[doc(hidden)]
     pub fn into_wire(self) -> v1::Transaction {

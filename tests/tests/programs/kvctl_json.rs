@@ -499,5 +499,8 @@ async fn roles_grants_and_identities_are_printed_as_documented() {
     assert_eq!(list["identities"][0]["revoked_at"], Value::Null);
     let revoke = ["identity", "revoke", "shop", "--yes"];
     let revoked = user.checked("identity revoke", &revoke).await;
-    assert_eq!(revoked, json!({"identity": "client/shop"}));
+    assert_eq!(
+        revoked,
+        json!({"identity": "client/shop", "known_secrets": 0, "certificates": [] })
+    );
 }

@@ -32,6 +32,7 @@ mod releases;
 mod rollback;
 mod sealed_format;
 mod secret_ends;
+mod secret_life;
 mod secret_rules;
 mod settings_files;
 mod start;

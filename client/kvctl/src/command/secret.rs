@@ -1,9 +1,11 @@
 //! `secret`: encrypted values.
 
+pub(crate) mod dates;
 mod destroy;
 mod generate;
 pub(crate) mod get;
 pub(crate) mod history;
+pub(crate) mod known;
 pub(crate) mod list;
 mod put;
 

@@ -24,19 +24,28 @@ pub(super) struct Scan<'a> {
 }
 
 /// What becomes of a key.
-pub(super) enum Visit {
+pub(super) enum Visit<Row = Markup> {
     Skip,
-    Row(Markup),
+    Row(Row),
     /// One row for all keys with this prefix. The scan continues after them without reading them.
-    Folder(Vec<u8>, Markup),
+    Folder(Vec<u8>, Row),
 }
 
-#[derive(Default)]
-pub(super) struct Scanned {
-    pub(super) rows: Vec<Markup>,
+pub(super) struct Scanned<Row = Markup> {
+    pub(super) rows: Vec<Row>,
     pub(super) next: Option<Vec<u8>>,
     /// The number of keys from `next` on. It may include keys of the last folder.
     pub(super) remaining: u64,
+}
+
+impl<Row> Default for Scanned<Row> {
+    fn default() -> Self {
+        Self {
+            rows: Vec::new(),
+            next: None,
+            remaining: 0,
+        }
+    }
 }
 
 impl Scan<'_> {
@@ -45,11 +54,11 @@ impl Scan<'_> {
     /// For scans that show few of the keys.
     pub(super) const SEARCH: u64 = 10_000;
 
-    pub(super) async fn run(
+    pub(super) async fn run<Row>(
         self,
         client: &Client,
-        visit: impl Fn(&Entry) -> Visit,
-    ) -> Result<Scanned, ReadError> {
+        visit: impl Fn(&Entry) -> Visit<Row>,
+    ) -> Result<Scanned<Row>, ReadError> {
         let client = client.without_any_records();
         let deadline = Instant::now() + MAX_TIME;
         let mut ranges = self.ranges.iter().peekable();

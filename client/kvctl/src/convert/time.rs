@@ -25,6 +25,22 @@ pub(crate) fn parse(text: &str, is_end: bool) -> Result<Timestamp, String> {
     ))
 }
 
+/// Like [`parse`], for a time that is still to come. A duration counts from now, and a date means the start of its day.
+pub(crate) fn parse_future(text: &str) -> Result<Timestamp, String> {
+    let now = SystemTime::now();
+    let at = match holdfast_model::duration::parse(text.trim()) {
+        Some(ahead) => now.checked_add(ahead).map(Timestamp::from),
+        None => parse(text, false).ok(),
+    };
+    match at {
+        Some(at) if at > Timestamp::from(now) => Ok(at),
+        Some(_) => Err("this time has passed; a date means the start of its day in UTC".to_owned()),
+        None => Err(
+            "write a date such as 2030-03-31, a time in UTC such as 2030-03-31T14:00, or a duration from now such as 90d".to_owned(),
+        ),
+    }
+}
+
 /// To the second, for tables.
 pub(crate) fn short(at: Timestamp) -> String {
     at.to_short_text()

@@ -50,6 +50,7 @@ pub struct AuditSearch {
     stream: Streaming<v1::AuditSearchResponse>,
     names: BTreeMap<NodeId, String>,
     gaps: Vec<String>,
+    reach: Option<Timestamp>,
 }
 
 impl HasHeader for Streaming<v1::AuditSearchResponse> {
@@ -85,6 +86,7 @@ impl AuditClient {
             stream: opened.await?.message,
             names: BTreeMap::new(),
             gaps: Vec::new(),
+            reach: None,
         })
     }
 }
@@ -108,6 +110,9 @@ impl AuditSearch {
                     .map(|(id, name)| (NodeId(id), name)),
             );
             self.gaps.extend(response.gaps);
+            if response.reach_ms != 0 {
+                self.reach = Some(Timestamp::from_millis(response.reach_ms));
+            }
             if !response.records.is_empty() {
                 let records = response.members.into_iter().zip(response.records);
                 return Ok(Some(
@@ -123,6 +128,12 @@ impl AuditSearch {
     /// The names of the members whose records were returned.
     pub fn names(&self) -> &BTreeMap<NodeId, String> {
         &self.names
+    }
+
+    /// The time from which on the logs of all members are kept. Call this method after the search has ended. `None`: the node
+    /// does not tell.
+    pub fn reach(&self) -> Option<Timestamp> {
+        self.reach
     }
 
     /// Describes the records that are or may be missing or damaged. Call this method after the

@@ -14,6 +14,7 @@ pub(crate) mod cluster;
 pub(crate) mod fleet;
 pub(crate) mod health;
 pub(crate) mod keyring;
+mod known_secrets;
 pub(crate) mod recovery;
 pub(crate) mod removal;
 pub(crate) mod rotation;
@@ -47,6 +48,7 @@ pub use self::{
         EpochStatus, HolderStatus, KeyringClient, KeyringStatus, NewRecovery, RecoveryChallenge,
         RecoveryKey,
     },
+    known_secrets::{Knowledge, KnownSecrets},
     removal::{DestroyedSecret, ReadableSecret, Removal},
     rotation::{ClusterCa, Removed, Rotation},
     status::{ClusterInfo, Limit, MemberStatus, Status},

@@ -79,7 +79,7 @@ impl AccessClient {
     pub async fn certificates(&self, identity: &str) -> Result<Vec<ClientCertificate>, ReadError> {
         let request = v1::IdentityListRequest {
             certificates_of: identity.to_owned(),
-            only_waiting: false,
+            ..v1::IdentityListRequest::default()
         };
         let rpc = async |attempt: Attempt, request| attempt.access().identity_list(request).await;
         let response = self.client.send_read(&request, rpc);
@@ -116,7 +116,7 @@ impl AccessClient {
 }
 
 impl ClientCertificate {
-    fn from_wire(wire: v1::IdentityCertificate) -> Self {
+    pub(super) fn from_wire(wire: v1::IdentityCertificate) -> Self {
         Self {
             id: wire.id,
             issued_at: Timestamp::from_millis(wire.issued_at_ms),

@@ -23,11 +23,13 @@
 mod certificate;
 #[cfg(feature = "identities")]
 mod enrolment;
+mod issuer;
 mod token;
 mod waiting;
 
 #[cfg(feature = "identities")]
 pub use self::enrolment::{Enrolled, Enrolment, EnrolmentError};
+pub use self::issuer::GivenCertificate;
 pub use self::{
     certificate::ClientCertificate,
     token::{TokenInfo, TokenOptions, TokenState},

@@ -6,7 +6,7 @@ use holdfast_model::{
     proposal::{ChangeState, ProposedChange},
     secret,
 };
-use holdfast_proto::{Key, KeyRange, Revision, Value, v1};
+use holdfast_proto::{Key, KeyRange, Revision, Timestamp, Value, v1};
 
 use super::{entry::InvalidResponse, secret::stage};
 use crate::{
@@ -48,7 +48,7 @@ pub struct StoredChange {
     /// The revision of the proposal.
     pub revision: Revision,
     /// When the proposal was last written, in cluster time.
-    pub at: holdfast_proto::Timestamp,
+    pub at: Timestamp,
 }
 
 /// Why a proposal was not stored or decided.
@@ -102,11 +102,41 @@ impl ChangesClient {
     pub async fn propose_with_secrets(
         &self,
         prefix: impl Into<String>,
-        mut values: Vec<(Key, Option<Value>)>,
+        values: Vec<(Key, Option<Value>)>,
         secrets: Vec<(Key, Secret)>,
         note: impl Into<String>,
     ) -> Result<Key, ChangeError> {
-        let prefix = prefix.into();
+        self.store(prefix.into(), values, secrets, None, note.into())
+            .await
+    }
+
+    /// Proposes one secret with an [expiry](crate::SecretsClient::put_expiring), which an approval keeps.
+    pub async fn propose_expiring_secret(
+        &self,
+        prefix: impl Into<String>,
+        secret: (Key, Secret),
+        expires: Timestamp,
+        note: impl Into<String>,
+    ) -> Result<Key, ChangeError> {
+        self.client.check_expiry(expires).await?;
+        self.store(
+            prefix.into(),
+            Vec::new(),
+            vec![secret],
+            Some(expires),
+            note.into(),
+        )
+        .await
+    }
+
+    async fn store(
+        &self,
+        prefix: String,
+        mut values: Vec<(Key, Option<Value>)>,
+        secrets: Vec<(Key, Secret)>,
+        expires: Option<Timestamp>,
+        note: String,
+    ) -> Result<Key, ChangeError> {
         values.extend(
             secrets
                 .iter()
@@ -155,7 +185,7 @@ impl ChangesClient {
                 "all keys already have these values".to_owned(),
             ));
         }
-        let change = ProposedChange::new(keys, note.into());
+        let change = ProposedChange::new(keys, note);
         let key = ProposedChange::key(&prefix, rand::random());
         let key = key.map_err(|error| ChangeError::Invalid(error.to_string()))?;
         let staged = change
@@ -178,8 +208,11 @@ impl ChangesClient {
             .iter()
             .map(|key| Operation::put(key, secret::placeholder()));
         let transaction = stage(puts.fold(record, Transaction::then), &secrets);
-        self.transact(&key, transaction.map_err(ChangeError::Invalid)?)
-            .await?;
+        let mut transaction = transaction.map_err(ChangeError::Invalid)?;
+        if let Some(expires) = expires {
+            transaction = transaction.with_expiring_secrets(expires);
+        }
+        self.transact(&key, transaction).await?;
         Ok(key)
     }
 

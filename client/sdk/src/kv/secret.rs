@@ -8,6 +8,7 @@
 //! Every [`Secret`] is wiped when dropped, and so are the request and response messages that
 //! carried it. The transport's own buffers are not wiped.
 
+mod expiry;
 mod recipe;
 mod reveal;
 
@@ -16,7 +17,7 @@ use std::{collections::BTreeMap, fmt, time::Duration};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use holdfast_model::secret;
-use holdfast_proto::{Key, LeaseId, Revision, limits, v1};
+use holdfast_proto::{Key, LeaseId, Revision, Timestamp, limits, v1};
 use prost::Message as _;
 use zeroize::Zeroize as _;
 
@@ -178,7 +179,7 @@ impl SecretsClient {
         K: TryInto<Key>,
         K::Error: fmt::Display,
     {
-        self.put_secret(write::parse_key(key)?, secret.into(), options)
+        self.put_secret(write::parse_key(key)?, secret.into(), None, options)
             .await
     }
 
@@ -186,6 +187,7 @@ impl SecretsClient {
         &self,
         key: Key,
         secret: Secret,
+        expires: Option<Timestamp>,
         options: SecretPutOptions,
     ) -> BoxFuture<'_, Result<SecretWritten, WriteError>> {
         Box::pin(async move {
@@ -209,6 +211,7 @@ impl SecretsClient {
                 plaintext: secret.into_bytes(),
                 lease: options.lease.map_or(0, LeaseId::get),
                 note: options.note,
+                expires_at_ms: expires.map_or(0, Timestamp::as_millis),
                 expected: options.expected.map(crate::Expected::to_wire),
             };
             let call = self.client.write_call().carrying(request.encoded_len());

@@ -63,6 +63,8 @@ impl_has_header!(
     VerifyBackupResponse,
     SecretPutResponse,
     RevealResponse,
+    ExpiriesResponse,
+    KnownToResponse,
     SecretDestroyResponse,
     ForgetHistoryResponse,
     CertificateResponse,

@@ -3,6 +3,8 @@
 //! A secret is encrypted for its future version and the newest epoch. If either has changed when the write is applied, it
 //! is refused and encrypted again. So it is if the overrides that it encrypts have changed.
 
+mod meta;
+
 use std::{sync::Arc, time::Instant};
 
 use holdfast_core::{Refusal, Reply, State};
@@ -29,6 +31,7 @@ impl NodeContext {
         write: Write,
         deadline: Instant,
     ) -> Result<(Reply, u64), Failure> {
+        meta::check_expiries(self, &write, deadline).await?;
         let opens_by = deadline.min(Instant::now() + OPENS_SOON);
         let mut is_fresh = false;
         loop {
@@ -64,6 +67,7 @@ fn is_outdated(refusal: &Refusal) -> bool {
 /// Replaces each plaintext by its ciphertext. Returns the version of the last secret.
 pub(super) fn seal(keys: &Keys, state: &State, write: &mut Write) -> Result<u64, Status> {
     overrides::include(state, write);
+    let moved = meta::Moved::by(state, write);
     let mut puts = write.change.puts_mut();
     puts.retain(|put| put.secret.is_some());
     if puts.len() > limits::LARGE_TRANSACTION_OPERATIONS {
@@ -86,6 +90,7 @@ pub(super) fn seal(keys: &Keys, state: &State, write: &mut Write) -> Result<u64,
             )));
         }
         let sealed = envelopes::seal(keys, state, &key, &plaintext.with_type(secret_type))?;
+        let sealed = envelopes::with_meta(state, sealed, moved.take_meta(put));
         version = sealed.seal.as_ref().map_or(0, |seal| seal.version);
         (put.value, put.seal) = (sealed.value, sealed.seal);
     }

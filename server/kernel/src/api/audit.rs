@@ -260,14 +260,15 @@ async fn search(
         .await?
         .into_iter()
         .unzip();
+    let search = Search::new(filter, scans, gaps.into_iter().flatten().collect());
     let first = v1::AuditSearchResponse {
+        reach_ms: search.reach_ms(),
         names: members
             .iter()
             .map(|member| (member.id.0, label(member)))
             .collect(),
         ..v1::AuditSearchResponse::default()
     };
-    let search = Search::new(filter, scans, gaps.into_iter().flatten().collect());
     let rest = stream::try_unfold(Some(search), move |search| {
         let is_closing = context.closing.is_cancelled();
         async move {

@@ -199,8 +199,12 @@ fn is_leased_or_lock(state: &State, key: &Key) -> bool {
     is_leased(state, key.as_bytes()) || leases.any(|lease| lease.is_lock_key(key.as_bytes()))
 }
 
-/// Whether an older secret has the present plaintext and type, as after an earlier rollback.
+/// Whether an older secret has the present plaintext, type and expiry, as after an earlier rollback.
 fn is_current(context: &NodeContext, state: &State, then: &AtRevision) -> bool {
+    let key = then.key.as_bytes();
+    if state.secret_meta(key, then.meta.revision).expires != state.expiry_of(key) {
+        return false;
+    }
     let Ok(Some(now)) = envelopes::open_current(&context.keys, state, &then.key) else {
         return false;
     };
@@ -244,5 +248,7 @@ fn again(
         value if needs_encryption && !is_published(replacer, &then.key)? => as_secret(&value),
         value => return Ok(planned_put(&then.key, value, needs_encryption)),
     };
-    envelopes::seal(&context.keys, state, &then.key, &plaintext)
+    let put = envelopes::seal(&context.keys, state, &then.key, &plaintext)?;
+    let meta = state.meta_of_copy(then.key.as_bytes(), then.meta.revision);
+    Ok(envelopes::with_meta(state, put, meta))
 }

@@ -1,13 +1,13 @@
 //! The names of the actions that code outside the gate records or looks for.
 
+pub use holdfast_model::audit::{REVEAL, SECRET_PUT};
+
 // Methods. The table of the gate uses these constants, and its test compares them with the protocol.
 pub const RANGE: &str = "holdfast.v1.Kv/Range";
 pub const APPROVE: &str = "holdfast.v1.Kv/Approve";
 pub const WATCH: &str = "holdfast.v1.Watch/Watch";
 pub const JOIN: &str = "holdfast.v1.Cluster/Join";
 pub const REMOVE: &str = "holdfast.v1.Cluster/Remove";
-pub const SECRET_PUT: &str = "holdfast.v1.Secrets/Put";
-pub const REVEAL: &str = "holdfast.v1.Secrets/Reveal";
 pub const SECRET_DESTROY: &str = "holdfast.v1.Secrets/Destroy";
 pub const RESTORE: &str = "holdfast.v1.Backup/Restore";
 pub const ENROLL: &str = "holdfast.v1.Access/Enroll";

@@ -32,6 +32,8 @@ pub(crate) struct Scan {
     checker: Checker,
     /// Set if records from the requested time have been deleted.
     begins: Option<AuditRecord>,
+    /// The oldest record that is kept.
+    oldest: Option<AuditRecord>,
 }
 
 impl Scan {
@@ -69,6 +71,7 @@ impl Scan {
             segments,
             records: Vec::new().into_iter(),
             checker,
+            oldest: first.clone(),
             begins: first.filter(|first| {
                 let is_expected = since_ms == 0 && retention.is_over(first.at_ms, now_ms);
                 first.sequence > 1 && first.at_ms > since_ms && !is_expected
@@ -121,6 +124,15 @@ impl Search {
     pub(crate) fn new(mut filter: AuditSearchRequest, logs: Vec<Scan>, gaps: Vec<String>) -> Self {
         filter.action.make_ascii_lowercase();
         Self { filter, logs, gaps }
+    }
+
+    /// The time from which on all logs are kept. A member that has joined later does not shorten that.
+    pub(crate) fn reach_ms(&self) -> u64 {
+        let oldest = || self.logs.iter().filter_map(|log| log.oldest.as_ref());
+        let shortened = oldest().filter(|record| record.sequence > 1);
+        let shortened = shortened.map(|record| record.at_ms).max();
+        let earliest = oldest().map(|record| record.at_ms).min();
+        shortened.or(earliest).unwrap_or(0)
     }
 
     /// The next response, and the rest of the search unless it is the last.

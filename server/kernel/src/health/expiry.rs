@@ -38,15 +38,7 @@ pub(super) fn findings(context: &NodeContext, state: &State) -> Vec<Finding> {
 
 impl Expiring {
     fn finding(&self, now_ms: u64) -> Finding {
-        let left = self.at.checked_sub(now_ms);
-        let severity = match left.unwrap_or(0) {
-            left if left < millis(DAY) => Severity::Critical,
-            left if left < millis(NOTICE) => Severity::Warning,
-            _ => Severity::Notice,
-        };
-        let when = left.map_or("has expired".to_owned(), |left| {
-            format!("expires in {}", days(left))
-        });
+        let (severity, when) = urgency(self.at, now_ms);
         let description = format!("the certificate of {} {when}", self.what);
         Finding::new(
             "certificate-expiring",
@@ -57,6 +49,20 @@ impl Expiring {
         )
         .visible_to(self.visibility.clone())
     }
+}
+
+/// How urgent an expiry is, and when it happens in words.
+pub(super) fn urgency(at_ms: u64, now_ms: u64) -> (Severity, String) {
+    let left = at_ms.checked_sub(now_ms);
+    let severity = match left.unwrap_or(0) {
+        left if left < millis(DAY) => Severity::Critical,
+        left if left < millis(NOTICE) => Severity::Warning,
+        _ => Severity::Notice,
+    };
+    let when = left.map_or("has expired".to_owned(), |left| {
+        format!("expires in {}", days(left))
+    });
+    (severity, when)
 }
 
 /// What to renew as text, the most urgent first. Nodes renew their own certificates.

@@ -12,6 +12,7 @@ mod overrides;
 mod processes;
 pub mod replication;
 mod rules;
+mod secrets;
 pub mod status;
 mod time;
 mod tokens;
@@ -68,6 +69,7 @@ pub async fn check(context: &Arc<NodeContext>) -> Result<Checked, Status> {
             cluster::recovery(key.verified_at.map(|at| state.corrected_time(at)), now)
         }));
         findings.extend(expiry::findings(&context, &state));
+        findings.extend(secrets::findings(&state, context.now()));
         findings.extend(tokens::findings(&state, now));
         findings.extend(processes::findings(&status));
         findings.extend(capacity::findings(&state));

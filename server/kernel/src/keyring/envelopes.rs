@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use holdfast_core::{Refusal, State, ValueLocation, VersionId};
+use holdfast_core::{Refusal, SecretMeta, State, ValueLocation, VersionId};
 use holdfast_disk::Store;
 use holdfast_proto::{Key, Value, v1};
 use holdfast_seal::{Context, Keyring, Kind, OsRandom, SecretBytes, envelope};
@@ -47,9 +47,18 @@ pub fn seal(
             version,
             epoch: newest.epoch().number(),
             wrap: sealed.wrap.into(),
+            meta: None,
         }),
         ..v1::PutOperation::default()
     })
+}
+
+/// Adds what is known about its value to a put of [`seal`], unless a member could not store that yet.
+pub fn with_meta(state: &State, mut put: v1::PutOperation, meta: SecretMeta) -> v1::PutOperation {
+    if let Some(seal) = put.seal.as_mut().filter(|_| state.keeps_secret_meta()) {
+        seal.meta = meta.to_wire();
+    }
+    put
 }
 
 /// Decrypts one version.

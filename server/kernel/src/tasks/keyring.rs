@@ -257,6 +257,7 @@ fn rewrap_version(
         revision: id.revision.get(),
         epoch: newest.number(),
         wrap: wrap.ok()?.into(),
+        meta: None,
     })
 }
 

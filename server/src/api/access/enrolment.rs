@@ -182,7 +182,7 @@ impl Attempt<'_> {
                 let signed = self.sign(&identity, token.validity_ms, token.temporary)?;
                 let change = Change::Certify(log::Certify {
                     identity: identity.clone(),
-                    certificate: Some(signed.listed),
+                    certificate: Some(signed.listed.clone()),
                     token_digest: Bytes::copy_from_slice(self.token.as_bytes()),
                     renews_issued_at_ms: 0,
                 });
@@ -223,7 +223,7 @@ impl Attempt<'_> {
         if let Some(listed) =
             listed.filter(|one| one.issued_at_ms >= oldest_ms && !access.is_token_revoked(token))
         {
-            return Ok(Answer::Listed(*listed));
+            return Ok(Answer::Listed(listed.clone()));
         }
         let waiting = access
             .waiting_with(identity, key)

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use holdfast_core::access::ShownCertificate;
+use holdfast_core::{State, access::ShownCertificate};
 use holdfast_kernel::{
     access::Caller,
     api::certificates,
@@ -38,7 +38,7 @@ pub(super) async fn issue(
     let validity = validity(request.validity_ms)?;
     let public_key = PublicKey::from_request(&request.certificate_request).map_err(invalid)?;
     let authority = certificates::held(context)?;
-    let signed = Signed::new(
+    let mut signed = Signed::new(
         context,
         &authority,
         &identity,
@@ -46,6 +46,9 @@ pub(super) async fn issue(
         validity,
         renewal,
     )?;
+    if context.read(State::records_issuers) {
+        signed.listed.issued_by = caller.author().to_string();
+    }
     let expires_at_ms = signed.listed.expires_at_ms;
     let body = body_of(Change::Certify(log::Certify {
         identity,

@@ -62,7 +62,7 @@ pub(super) async fn renew(
     }
 
     let known = state.access().identity(identity);
-    let before = known.and_then(|known| known.certificate(shown.id)).copied();
+    let before = known.and_then(|known| known.certificate(shown.id)).cloned();
     let is_listed = before.is_some();
     let before = before.unwrap_or(v1::IdentityCertificate {
         id: shown.id,
@@ -103,7 +103,7 @@ pub(super) async fn renew(
     if is_renewable && is_abandoned {
         return Err(refuse("this certificate expired more than 90 days ago"));
     }
-    let mut listed = before;
+    let mut listed = before.clone();
     listed.expires_at_ms = next_expiry(&before, is_renewable, now_ms)?;
     let is_extended = listed.expires_at_ms > certificate.expires.as_millis() + ROUNDING_MS;
     // Its replacement keeps the expiry, in case the clocks are wrong now.

@@ -72,8 +72,8 @@ pub(super) async fn sign_in(
         }
         _ => Some(attempt.sign(&identity, token.validity_ms, true)?),
     };
-    let certificate = signed.as_ref().map(|signed| signed.listed);
-    let what = match certificate {
+    let certificate = signed.as_ref().map(|signed| signed.listed.clone());
+    let what = match &certificate {
         Some(one) => format!(
             "certificate {:016x} for {subject} with the roles {}",
             one.id,

@@ -158,8 +158,9 @@ impl Access {
             Claim::Shared | Claim::Replaces => changed.hand_over(&identity, claim, at)?,
             Claim::Waits => return Err(Cause::IdentityExists(&identity).into()),
         }
+        let is_repeated = self.is_repeated(&token, &identity, certificate.id);
         changed.certify(identity.clone(), certificate, Origin::Token(digest), at)?;
-        if !self.is_repeated(&token, &identity, certificate.id) {
+        if !is_repeated {
             changed.add_roles(identity, &token.roles, at)?;
             changed.count_use(digest);
         }

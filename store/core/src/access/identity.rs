@@ -12,6 +12,7 @@ use crate::{
     limits::Limits,
     reply::{Cause, Refusal},
     token::TokenDigest,
+    version::records_issuers,
 };
 
 /// Certificate and revocation state of an identity.
@@ -278,7 +279,7 @@ impl Access {
     pub(super) fn certify(
         &mut self,
         identity: Arc<str>,
-        certificate: v1::IdentityCertificate,
+        mut certificate: v1::IdentityCertificate,
         origin: Origin,
         at: &Conditions,
     ) -> Result<(), Refusal> {
@@ -292,6 +293,9 @@ impl Access {
             return Err(Cause::KeyRevoked.into());
         }
         let earlier = known.certificate(id).map_or(0, |one| one.expires_at_ms);
+        if certificate.issued_by.is_empty() && records_issuers(at.version) {
+            certificate.issued_by = self.issuer_of(&certificate, &known);
+        }
         known.certificates.retain(|one| one.id != id);
         known.waiting.retain(|one| one.key != id);
         known.make_space(at.settled)?;
@@ -304,6 +308,15 @@ impl Access {
         });
         self.insert_identity(identity, known);
         Ok(())
+    }
+
+    /// The author of the token of a certificate, or else the issuer of the one that it renews.
+    fn issuer_of(&self, certificate: &v1::IdentityCertificate, known: &IdentityInfo) -> String {
+        let token = self.tokens().find(|token| token.id == certificate.token);
+        let renewed = known.certificate(certificate.id);
+        let issuer = token.map(|token| &token.author);
+        let issuer = issuer.or(renewed.map(|one| &one.issued_by));
+        issuer.cloned().unwrap_or_default()
     }
 
     /// Revokes an identity and the tokens that it has created, and withdraws its roles.

@@ -38,10 +38,12 @@ impl Keyring {
                 author: epoch.author.to_string(),
             })
         });
-        let wraps = self
-            .wraps
-            .iter()
-            .map(|(id, wrap)| Row::Wrap(wrap_to_wire(id, wrap.epoch, wrap.wrap.clone())));
+        let wraps = self.wraps.iter().map(|(id, wrap)| {
+            Row::Wrap(wire::VersionWrap {
+                meta: wrap.meta.to_wire(),
+                ..wrap_to_wire(id, wrap.epoch, wrap.wrap.clone())
+            })
+        });
         holders.chain(recovery).chain(epochs).chain(wraps)
     }
 
@@ -310,6 +312,7 @@ pub(crate) fn wrap_to_wire(id: &VersionId, epoch: u64, wrap: Bytes) -> wire::Ver
         revision: id.revision.get(),
         epoch,
         wrap,
+        meta: None,
     }
 }
 
@@ -320,6 +323,7 @@ fn parse_wrap(row: &wire::VersionWrap) -> Result<(VersionId, Wrap), CommandError
     let wrap = Wrap {
         epoch: row.epoch,
         wrap: required("the wrap", &row.wrap, limits::WRAP_BYTES)?,
+        meta: super::SecretMeta::from_wire(row.meta),
     };
     Ok((VersionId { key, revision }, wrap))
 }
@@ -329,6 +333,7 @@ pub(crate) fn parse_seal(wire: &v1::Seal) -> Result<super::Seal, CommandError> {
         version: wire.version,
         epoch: wire.epoch,
         wrap: required("the wrap", &wire.wrap, limits::WRAP_BYTES)?,
+        meta: super::SecretMeta::from_wire(wire.meta),
     })
 }
 

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use holdfast_proto::{Key, Revision, Value, ValueKind};
 
-use super::Keyring;
+use super::{Keyring, SecretMeta};
 use crate::{
     State,
     entry::{VersionId, VersionRef},
@@ -21,6 +21,8 @@ pub struct Seal {
     pub epoch: u64,
     /// The data key, wrapped by the epoch key.
     pub wrap: Bytes,
+    /// What is known about the value.
+    pub meta: SecretMeta,
 }
 
 /// The data key of one version of a secret, wrapped by an epoch key.
@@ -30,6 +32,8 @@ pub struct Wrap {
     pub epoch: u64,
     /// The wrapped data key.
     pub wrap: Bytes,
+    /// What is known about the value.
+    pub meta: SecretMeta,
 }
 
 /// The version that a wrapped data key is bound to.
@@ -108,6 +112,7 @@ impl State {
             return Ok(Some(Wrap {
                 epoch: newest,
                 wrap: seal.wrap.clone(),
+                meta: seal.meta,
             }));
         }
         Err(Cause::SealOutdated(&put.key, seal.version, seal.epoch, version, newest).into())
@@ -146,9 +151,9 @@ impl State {
         }
         let mut done = 0;
         for (id, wrap) in wraps {
-            let stale = |there: &Wrap| there.epoch < epoch;
-            if self.keyring.wraps.get(&id).is_some_and(stale) {
-                self.keyring.insert_wrap(id, Wrap { epoch, wrap });
+            let stale = self.keyring.wraps.get(&id).filter(|it| it.epoch < epoch);
+            if let Some(meta) = stale.map(|it| it.meta) {
+                self.keyring.insert_wrap(id, Wrap { epoch, wrap, meta });
                 done += 1;
             }
         }
@@ -188,10 +193,13 @@ pub(crate) fn wrap_bytes(key: &Key, wrap: &Wrap) -> u64 {
 }
 
 fn row_hash(id: &VersionId, wrap: &Wrap) -> RowHash {
-    RowBuffer::new(b'w')
+    let row = RowBuffer::new(b'w')
         .bytes(id.key.as_bytes())
         .number(id.revision.get())
         .number(wrap.epoch)
-        .bytes(&wrap.wrap)
-        .finish()
+        .bytes(&wrap.wrap);
+    match wrap.meta.to_wire() {
+        Some(meta) => row.number(meta.expires_at_ms).number(meta.origin).finish(),
+        None => row.finish(),
+    }
 }

@@ -240,10 +240,12 @@ impl From<PutOperation> for v1::PutOperation {
             replace_secret: put.replaces_secret,
             secret: None,
             secret_type: None,
+            secret_expires_at_ms: 0,
             seal: put.seal.map(|seal| v1::Seal {
                 version: seal.version,
                 epoch: seal.epoch,
                 wrap: seal.wrap,
+                meta: seal.meta.to_wire(),
             }),
         }
     }

@@ -73,6 +73,7 @@ pub(crate) fn seal(name: &str, version: u64, epoch: u64) -> Body {
                 version,
                 epoch,
                 wrap: bytes("wrap"),
+                meta: Default::default(),
             }),
             ..PutOperation::new(key(name), Value::Sealed(bytes("payload")))
         },
@@ -205,6 +206,7 @@ fn seal_and_sealed_value_require_each_other() {
         version: 1,
         epoch: 1,
         wrap: bytes("wrap"),
+        meta: Default::default(),
     });
     assert_eq!(run(&mut store, &without), Reason::Invalid);
     store.done(seal("a", 1, 1));

@@ -9,6 +9,7 @@ mod authority;
 mod concealment;
 mod debug;
 mod enrolment;
+mod expiries;
 mod fleet;
 mod guards;
 mod hash;

@@ -124,7 +124,7 @@ fn forgetting_a_deleted_key_takes_nothing_from_the_past_of_others() {
     assert!(store.revisions("gone").is_empty());
 }
 
-fn upgraded_store() -> Store {
+pub(crate) fn upgraded_store() -> Store {
     let mut store = open_store();
     store.done(Body::ClusterVersion {
         version: COMMANDS_VERSION,

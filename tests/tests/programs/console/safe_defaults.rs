@@ -45,7 +45,7 @@ impl Forms {
         self.send_to(&format!("parameters-{page}"), content_type, body)
     }
 
-    pub(super) fn get(&self, path: &str) -> String {
+    pub(crate) fn get(&self, path: &str) -> String {
         let address = &self.console.address;
         let host = format!("Host: {address}");
         let headers = [&host, &self.cookie].map(String::as_str);

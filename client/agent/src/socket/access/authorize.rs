@@ -70,6 +70,12 @@ pub(super) fn history(grants: &Grants, message: &Bytes) -> Result<(), Denial> {
     grants.read(&key(request.key))
 }
 
+pub(super) fn expiries(grants: &Grants, message: &Bytes) -> Result<(), Denial> {
+    let request: v1::ExpiriesRequest = decode(message)?;
+    let mut versions = request.versions.into_iter();
+    versions.try_for_each(|version| grants.read(&key(version.key)))
+}
+
 pub(super) fn destroyed(grants: &Grants, message: &Bytes) -> Result<(), Denial> {
     let request: v1::DestroyedRequest = decode(message)?;
     grants.read(&named(request.range)?)

@@ -186,6 +186,12 @@ pub(super) const METHODS: &[Method] = &[
         Requirement::Operator("histories of whole folders"),
     ),
     row(
+        "holdfast.v1.Secrets/Expiries",
+        Route::Read,
+        keys(authorize::expiries),
+    ),
+    row("holdfast.v1.Secrets/KnownTo", Route::Read, AUDIT),
+    row(
         "holdfast.v1.Secrets/Destroy",
         Route::Write,
         keys(authorize::secret_destroy),

@@ -2,6 +2,7 @@
 
 mod certificates;
 mod issue;
+mod revoke;
 mod token;
 mod waiting;
 
@@ -15,7 +16,6 @@ use crate::{
         time,
     },
     error::CommandError,
-    prompt,
     session::Session,
 };
 
@@ -55,6 +55,8 @@ enum Action {
     },
     /// Revoke an identity permanently: its certificates are rejected and its roles removed
     ///
+    /// It then counts the secrets that the identity knows, and names the certificates that it has issued or enrolled for others.
+    ///
     /// With --certificate, the identity keeps its name and roles, and can get a new certificate.
     Revoke {
         /// Name of the identity
@@ -87,7 +89,7 @@ impl Identity {
                 yes,
             } => match certificate {
                 Some(selected) => certificates::revoke(session, &identity, selected, yes).await,
-                None => revoke(session, &identity, yes).await,
+                None => revoke::run(session, &identity, yes).await,
             },
         }
     }
@@ -128,19 +130,4 @@ fn identity_json(known: &AccessIdentity) -> Json {
         "expires_at": known.expires_at,
         "revoked_at": known.revoked_at,
     })
-}
-
-async fn revoke(session: &Session, identity: &str, yes: bool) -> Result<(), CommandError> {
-    prompt::confirm_unless(yes, &format!("Revoke {identity} permanently?"))?;
-    let client = session.connect().await?;
-    let access = client.access();
-    token::warn_of_sign_in_tokens(session, &access, identity).await;
-    access.revoke(identity).await?;
-    if session.is_json() {
-        return session.output.json(&json!({ "identity": identity }));
-    }
-    session.output.info(format_args!(
-        "{identity} is revoked; the name cannot be issued again"
-    ));
-    Ok(())
 }

@@ -2,7 +2,9 @@
 
 use std::{io::IsTerminal as _, path::PathBuf};
 
-use holdfast_client::{Client, Key, Secret, SecretPutOptions, ValueKind, kv::Remark, limits};
+use holdfast_client::{
+    Client, Key, Secret, SecretPutOptions, Timestamp, ValueKind, kv::Remark, limits,
+};
 use holdfast_model::secret::type_of;
 
 use crate::{
@@ -10,6 +12,7 @@ use crate::{
     convert::{
         arguments::{ArgExt as _, expected, parse_key},
         text::count,
+        time,
     },
     error::CommandError,
     plain_write::check_key_of_secret,
@@ -47,6 +50,10 @@ pub(crate) struct Put {
     /// Type of the secret: text, integer, float, boolean, json, bytes or list [default: that of the present secret, if it fits]
     #[arg(long = "type", value_name = "TYPE")]
     kind: Option<ValueKind>,
+
+    /// When the secret stops working: a date or time in UTC, or a duration such as 90d. A finding reports it 30 days before
+    #[arg(long, value_name = "WHEN", value_parser = time::parse_future)]
+    expires: Option<Timestamp>,
 
     /// Propose the secret instead, for someone else to approve with `kvctl change approve`
     #[arg(long, conflicts_with_all = ["if_revision", "forget_history", "force"])]
@@ -89,9 +96,20 @@ impl Put {
         check_key_of_secret(&client, &self.key).await?;
         if self.propose {
             let changes = client.changes();
-            let (prefix, secrets) = (change::folder(&self.key), vec![(self.key, secret)]);
-            let proposed = changes.propose_with_secrets(prefix, Vec::new(), secrets, self.note);
-            return change::proposed(session, &proposed.await?);
+            let (prefix, secret) = (change::folder(&self.key), (self.key, secret));
+            let proposed = match self.expires {
+                Some(at) => {
+                    changes
+                        .propose_expiring_secret(prefix, secret, at, self.note)
+                        .await?
+                }
+                None => {
+                    changes
+                        .propose_with_secrets(prefix, Vec::new(), vec![secret], self.note)
+                        .await?
+                }
+            };
+            return change::proposed(session, &proposed);
         }
         let options = SecretPutOptions {
             expected: self.if_revision.map(expected),
@@ -113,8 +131,11 @@ impl Put {
         secret: Secret,
         options: SecretPutOptions,
     ) -> Result<(), CommandError> {
-        let secrets = client.secrets();
-        let written = secrets.put_with(self.key.clone(), secret, options).await?;
+        let (secrets, key) = (client.secrets(), self.key.clone());
+        let written = match self.expires {
+            Some(at) => secrets.put_expiring(key, secret, at, options).await?,
+            None => secrets.put_with(key, secret, options).await?,
+        };
         crate::similar_keys::warn(&session.output, client, [&self.key]).await;
         super::written(session, &self.key, written)
     }

@@ -13,11 +13,15 @@ use zeroize::Zeroizing;
 
 use super::{Outcome, Reply};
 use crate::{
-    command::secret::{history::shown_kind, list::age},
+    command::secret::{
+        dates::{self, Dates},
+        history::shown_kind,
+        list::age,
+    },
     console::{
         request::{Link, Request},
         rights::KeyRights,
-        scan::{Scan, Visit},
+        scan::{Scan, Scanned, Visit},
         state::Console,
         view::{Tone, field, keys, select, table, warnings},
     },
@@ -48,12 +52,15 @@ pub(super) async fn list(console: &Console, request: &Request) -> Outcome {
         let scanned = scan
             .run(&console.client, |entry| visit(entry, &search))
             .await?;
-        keys::listing(
-            "secrets",
-            request,
-            &["Name", "Version", "Age", "Author"],
-            &scanned,
-        )
+        let dates = Dates::of(&console.client, &scanned.rows).await?;
+        let rows = scanned.rows.iter().zip(&dates);
+        let scanned = Scanned {
+            rows: rows.map(|(entry, dates)| row(entry, dates)).collect(),
+            next: scanned.next,
+            remaining: scanned.remaining,
+        };
+        let headings = ["Name", "Version", "Age", "Author", "Expires (UTC)"];
+        keys::listing("secrets", request, &headings, &scanned)
     } else {
         keys::not_listable("secrets", prefix)
     };
@@ -71,18 +78,23 @@ pub(super) async fn list(console: &Console, request: &Request) -> Outcome {
     Ok(Reply::page("Secrets", content))
 }
 
-fn visit(entry: &Entry, search: &str) -> Visit {
+fn visit(entry: &Entry, search: &str) -> Visit<Entry> {
     if !entry.is_secret() || !entry.key.to_string().to_lowercase().contains(search) {
         return Visit::Skip;
     }
-    Visit::Row(html! {
+    Visit::Row(entry.clone())
+}
+
+fn row(entry: &Entry, dates: &Dates) -> Markup {
+    html! {
         tr {
             td.wrap { a href=(Link::key("secrets-key", &entry.key)) { (keys::name(entry.key.as_bytes())) } }
             td { (entry.version) }
             td { (age(entry.at)) }
             td { (escape(&entry.author)) }
+            td { (dates::cell(dates.expires_at)) }
         }
-    })
+    }
 }
 
 pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
@@ -120,14 +132,17 @@ pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
         .map(|version| version.entry.modified.to_string())
         .collect();
     let revisions: Vec<&str> = revisions.iter().map(String::as_str).collect();
+    let entries = Vec::from_iter(history.versions.iter().map(|it| it.entry.clone()));
+    let expiries = console.client.secrets().expiries(&entries).await?;
     let rows = html! {
-        @for version in &history.versions {
+        @for (version, expires) in history.versions.iter().zip(expiries) {
             tr {
                 td { (version.entry.version) }
                 td { (version.entry.modified) }
                 @let tone = if version.destroyed { Tone::Bad } else { Tone::Neutral };
                 td { @if values || version.deleted { (tone.badge(shown_kind(version))) } }
                 td { (age(version.entry.at)) }
+                td { (dates::cell(expires)) }
                 (keys::authorship(&version.entry))
                 td { @if may_delete { (removal::destroy_link(version, values)) } }
             }
@@ -138,6 +153,7 @@ pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
         "Revision",
         "Kind",
         "Age",
+        "Expires (UTC)",
         "When (UTC)",
         "Author",
         "Note",

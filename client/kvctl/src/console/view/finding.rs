@@ -62,6 +62,9 @@ pub(in crate::console) fn link(finding: &Finding, operator: &Operator) -> Option
             let link = Link::to("changes-proposal").with("key", &key);
             readable.cover(&key).then_some(link)
         }
+        "secret-expiring" if operator.is_offered("secrets") => {
+            Some(Link::to("secrets-key").with("key", subject))
+        }
         "escrow-in-doubt" if operator.listable.cover(escrow::FOLDER) => section("escrow-report"),
         "rule-wildcard" | "token-expiring" => section("access"),
         "hook-failed" | "override-active" | "cluster-reverted" => {

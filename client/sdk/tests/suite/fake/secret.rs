@@ -128,6 +128,20 @@ impl v1::secrets_server::Secrets for Context {
         Err(Status::unimplemented("not in this test"))
     }
 
+    async fn expiries(
+        &self,
+        _: Request<v1::ExpiriesRequest>,
+    ) -> Result<Response<v1::ExpiriesResponse>, Status> {
+        Err(Status::unimplemented("the tests of real nodes cover it"))
+    }
+
+    async fn known_to(
+        &self,
+        _: Request<v1::KnownToRequest>,
+    ) -> Result<Response<v1::KnownToResponse>, Status> {
+        Err(Status::unimplemented("the tests of real nodes cover it"))
+    }
+
     async fn forget_history(
         &self,
         _: Request<v1::ForgetHistoryRequest>,

@@ -102,6 +102,8 @@ pub(super) const METHODS: &[Method] = &[
         .described(acts::SECRETS_REVEAL_FOLDER),
     Method::new("holdfast.v1.Secrets/ConfirmFolders", keys(&[Read])).reads(),
     Method::new("holdfast.v1.Secrets/FolderHistory", keys(&[List, Read])).reads(),
+    Method::new("holdfast.v1.Secrets/Expiries", keys(&[List, Read])).reads(),
+    Method::new("holdfast.v1.Secrets/KnownTo", cluster(AdminAudit)).noted(),
     Method::new("holdfast.v1.Secrets/Transact", keys(&[Write, Delete]))
         .writes()
         .described(acts::SECRETS_TRANSACT),

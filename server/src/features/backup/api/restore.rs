@@ -278,14 +278,18 @@ impl Planner {
             None if was_plain => as_secret(&then.value),
             None => return Ok(None),
         };
+        let meta = self.backup.meta_of_copy(key.as_bytes(), then.meta.revision);
         let is_same = |now: SecretBytes| {
-            now.expose() == wanted.expose() && now.secret_type() == wanted.secret_type()
+            now.expose() == wanted.expose()
+                && now.secret_type() == wanted.secret_type()
+                && state.expiry_of(key.as_bytes()) == meta.expires
         };
         // A comparison with a plain value would let its author test a guess.
         if !was_plain && secret(&keyring, state, key)?.is_some_and(is_same) {
             return Ok(None);
         }
-        envelopes::seal(&self.context.keys, state, key, &wanted).map(Some)
+        let put = envelopes::seal(&self.context.keys, state, key, &wanted)?;
+        Ok(Some(envelopes::with_meta(state, put, meta)))
     }
 
     fn saved_secret(&self, state: &State, key: &Key) -> Result<Option<SecretBytes>, Status> {

@@ -108,6 +108,16 @@ const READS: &[Case] = &[
     ("Kv/Destroyed", |at| {
         v1::DestroyedRequest { range: prefix(at) }.encode_to_vec()
     }),
+    ("Secrets/Expiries", |at| {
+        let versions = ["ours/a".to_owned(), format!("{at}a")].map(|key| v1::SecretVersion {
+            key: key.into(),
+            revision: 1,
+        });
+        v1::ExpiriesRequest {
+            versions: versions.into(),
+        }
+        .encode_to_vec()
+    }),
     ("Kv/Diff", |at| {
         let range = prefix(at);
         v1::DiffRequest {
