@@ -13,7 +13,7 @@ use std::{
 
 use prost::Message as _;
 
-const FILES: [&str; 21] = [
+const FILES: [&str; 22] = [
     "holdfast/v1/types.proto",
     "holdfast/v1/kv.proto",
     "holdfast/v1/watch.proto",
@@ -33,6 +33,7 @@ const FILES: [&str; 21] = [
     "holdfast/v1/backup.proto",
     "holdfast/v1/monitoring.proto",
     "holdfast/v1/escrow.proto",
+    "holdfast/v1/rotation.proto",
     "holdfast/peer/v1/peer.proto",
     "holdfast/cache/v1/cache.proto",
 ];

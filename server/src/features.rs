@@ -11,6 +11,7 @@ mod fleet;
 pub(crate) mod holders;
 mod lost_keys;
 pub(crate) mod recovery;
+mod rotation;
 mod services;
 mod syslog;
 pub(crate) mod transit;
@@ -24,6 +25,7 @@ pub(crate) fn all(dir: &Arc<NodeDir>, audit: &audit::Settings) -> Vec<Box<dyn Fe
     vec![
         Box::new(backup::Backup::new(dir)),
         Box::new(fleet::Fleet::default()),
+        Box::new(rotation::Rotations),
         Box::new(changes::Changes::default()),
         Box::new(certificates::Certificates),
         Box::new(services::Services),

@@ -69,7 +69,7 @@ impl CommandError {
     }
 
     /// The SDK's errors also serve embedded clients, so they lack the advice that only fits a context.
-    fn advising(mut self, advice: &str) -> Self {
+    pub(crate) fn advising(mut self, advice: &str) -> Self {
         self.message += advice;
         self
     }

@@ -32,6 +32,8 @@ mod convert;
 mod default_context;
 mod error;
 mod etcd;
+#[cfg(unix)]
+mod leased_command;
 mod new_password;
 mod output;
 mod plain_write;

@@ -117,6 +117,7 @@ pub mod mirror;
 mod options;
 mod reason;
 pub mod rollout;
+pub mod rotation;
 pub mod transit;
 mod transport;
 pub mod units;

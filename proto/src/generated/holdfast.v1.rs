@@ -14936,3 +14936,630 @@ pub mod escrow_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RotationRequest {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    /// empty: the login has no user in the store
+    #[prost(string, tag = "2")]
+    pub user_key: ::prost::alloc::string::String,
+    /// those that take turns; empty: the user stays
+    #[prost(string, repeated, tag = "3")]
+    pub users: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// 0: it is due at once
+    #[prost(uint64, tag = "4")]
+    pub every_ms: u64,
+    #[prost(uint64, tag = "5")]
+    pub overlap_ms: u64,
+    #[prost(enumeration = "RotationMode", tag = "6")]
+    pub mode: i32,
+    /// the present user may be ended although it is not among `users`
+    #[prost(bool, tag = "7")]
+    pub ends_other_user: bool,
+    /// for the history, and the reason of the reveals
+    #[prost(string, tag = "8")]
+    pub note: ::prost::alloc::string::String,
+    /// from the first response; 0 in the first request, which changes nothing
+    #[prost(uint64, tag = "9")]
+    pub follows: u64,
+    #[prost(oneof = "rotation_request::Event", tags = "10, 11")]
+    pub event: ::core::option::Option<rotation_request::Event>,
+}
+/// Nested message and enum types in `RotationRequest`.
+pub mod rotation_request {
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Event {
+        /// the caller wants to run the program, under this lease
+        #[prost(uint64, tag = "10")]
+        Claim(u64),
+        /// the program of this lease has succeeded
+        #[prost(uint64, tag = "11")]
+        Succeeded(u64),
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RotationResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<Header>,
+    /// with `run`, as bytes: the one that stays
+    #[prost(message, optional, tag = "11")]
+    pub password: ::core::option::Option<Value>,
+    /// while it waits for them, and with the call that ends the old login
+    #[prost(message, repeated, tag = "12")]
+    pub readers: ::prost::alloc::vec::Vec<RotationReader>,
+    #[prost(oneof = "rotation_response::Answer", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10")]
+    pub answer: ::core::option::Option<rotation_response::Answer>,
+}
+/// Nested message and enum types in `RotationResponse`.
+pub mod rotation_response {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Answer {
+        /// the number of the rotation with which the caller ends
+        #[prost(uint64, tag = "2")]
+        Follow(u64),
+        #[prost(uint64, tag = "3")]
+        NotDueForMs(u64),
+        /// the present user is not among `users`
+        #[prost(string, tag = "4")]
+        ConfirmUser(::prost::alloc::string::String),
+        /// another caller runs the program
+        #[prost(bool, tag = "5")]
+        Busy(bool),
+        #[prost(bool, tag = "6")]
+        AwaitsReaders(bool),
+        #[prost(uint64, tag = "7")]
+        OverlapLeftMs(u64),
+        #[prost(bool, tag = "8")]
+        Claimable(bool),
+        #[prost(message, tag = "9")]
+        Run(super::RotationCall),
+        /// false: it was cancelled
+        #[prost(bool, tag = "10")]
+        Rotated(bool),
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RotationCall {
+    /// false: it sets the new login
+    #[prost(bool, tag = "1")]
+    pub revokes: bool,
+    #[prost(string, tag = "2")]
+    pub user: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub old_user: ::prost::alloc::string::String,
+    #[prost(bool, tag = "4")]
+    pub is_urgent: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RotationReader {
+    /// absent: the caller may not list it
+    #[prost(string, optional, tag = "1")]
+    pub name: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(enumeration = "rotation_reader::Progress", tag = "2")]
+    pub progress: i32,
+    #[prost(enumeration = "rotation_reader::Presence", tag = "3")]
+    pub presence: i32,
+    #[prost(uint64, tag = "4")]
+    pub since_ms: u64,
+}
+/// Nested message and enum types in `RotationReader`.
+pub mod rotation_reader {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Progress {
+        Pending = 0,
+        Rejected = 1,
+        Loaded = 2,
+        Healthy = 3,
+    }
+    impl Progress {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Pending => "PROGRESS_PENDING",
+                Self::Rejected => "PROGRESS_REJECTED",
+                Self::Loaded => "PROGRESS_LOADED",
+                Self::Healthy => "PROGRESS_HEALTHY",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "PROGRESS_PENDING" => Some(Self::Pending),
+                "PROGRESS_REJECTED" => Some(Self::Rejected),
+                "PROGRESS_LOADED" => Some(Self::Loaded),
+                "PROGRESS_HEALTHY" => Some(Self::Healthy),
+                _ => None,
+            }
+        }
+    }
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Presence {
+        Reporting = 0,
+        Silent = 1,
+        Revoked = 2,
+    }
+    impl Presence {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Reporting => "PRESENCE_REPORTING",
+                Self::Silent => "PRESENCE_SILENT",
+                Self::Revoked => "PRESENCE_REVOKED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "PRESENCE_REPORTING" => Some(Self::Reporting),
+                "PRESENCE_SILENT" => Some(Self::Silent),
+                "PRESENCE_REVOKED" => Some(Self::Revoked),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RotationListRequest {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub prefix: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RotationListResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<Header>,
+    #[prost(message, repeated, tag = "2")]
+    pub keys: ::prost::alloc::vec::Vec<RotatedKey>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RotatedKey {
+    /// a secret, or the key of its user
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    /// cluster time of the next rotation; 0: there is no interval, or this is a user
+    #[prost(uint64, tag = "2")]
+    pub due_at_ms: u64,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum RotationMode {
+    Ordinary = 0,
+    /// wait for nobody
+    Now = 1,
+    /// return to the old login
+    Cancel = 2,
+}
+impl RotationMode {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Ordinary => "ROTATION_MODE_ORDINARY",
+            Self::Now => "ROTATION_MODE_NOW",
+            Self::Cancel => "ROTATION_MODE_CANCEL",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "ROTATION_MODE_ORDINARY" => Some(Self::Ordinary),
+            "ROTATION_MODE_NOW" => Some(Self::Now),
+            "ROTATION_MODE_CANCEL" => Some(Self::Cancel),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+#[cfg(feature = "grpc")]
+pub mod rotations_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+        clippy::double_must_use,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    #[derive(Debug, Clone)]
+    pub struct RotationsClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl RotationsClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> RotationsClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> RotationsClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            RotationsClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Takes the steps that are possible now, and says what the caller has to do. Every request may be repeated.
+        /// Requires cluster version 6, `write`, `delete` and `reveal` on the secret, and `read` and `write` on the key of its user.
+        pub async fn advance(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RotationRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RotationResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Rotations/Advance",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Rotations", "Advance"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// The rotated logins with a key below a prefix that the caller may list or write.
+        pub async fn list(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RotationListRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RotationListResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Rotations/List",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Rotations", "List"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+#[cfg(feature = "grpc")]
+pub mod rotations_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+        clippy::double_must_use,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with RotationsServer.
+    #[async_trait]
+    pub trait Rotations: std::marker::Send + std::marker::Sync + 'static {
+        /// Takes the steps that are possible now, and says what the caller has to do. Every request may be repeated.
+        /// Requires cluster version 6, `write`, `delete` and `reveal` on the secret, and `read` and `write` on the key of its user.
+        async fn advance(
+            &self,
+            request: tonic::Request<super::RotationRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RotationResponse>,
+            tonic::Status,
+        >;
+        /// The rotated logins with a key below a prefix that the caller may list or write.
+        async fn list(
+            &self,
+            request: tonic::Request<super::RotationListRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RotationListResponse>,
+            tonic::Status,
+        >;
+    }
+    #[derive(Debug)]
+    pub struct RotationsServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> RotationsServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for RotationsServer<T>
+    where
+        T: Rotations,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/holdfast.v1.Rotations/Advance" => {
+                    #[allow(non_camel_case_types)]
+                    struct AdvanceSvc<T: Rotations>(pub Arc<T>);
+                    impl<
+                        T: Rotations,
+                    > tonic::server::UnaryService<super::RotationRequest>
+                    for AdvanceSvc<T> {
+                        type Response = super::RotationResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RotationRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Rotations>::advance(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AdvanceSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.Rotations/List" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListSvc<T: Rotations>(pub Arc<T>);
+                    impl<
+                        T: Rotations,
+                    > tonic::server::UnaryService<super::RotationListRequest>
+                    for ListSvc<T> {
+                        type Response = super::RotationListResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RotationListRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Rotations>::list(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for RotationsServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "holdfast.v1.Rotations";
+    impl<T> tonic::server::NamedService for RotationsServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}

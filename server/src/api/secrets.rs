@@ -9,7 +9,7 @@ mod folder_history;
 mod forget;
 mod known_to;
 mod overrides;
-mod staged;
+pub(crate) mod staged;
 
 use std::{sync::Arc, time::Instant};
 

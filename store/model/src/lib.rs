@@ -13,6 +13,7 @@
 //! | [`service`] | `holdfast/services/NAME/PART` |
 //! | [`app`] | `holdfast/apps/NAME/PART` |
 //! | [`transit`] | `holdfast/transit/NAME/PART` |
+//! | [`rotation`] | `holdfast/rotations/PART/KEY` |
 //! | [`lost_key`] | `lost/ID` below a named key or a certificate |
 //! | [`record`] | tells records from a user's own keys. Alerts and all later kinds are below `holdfast/` |
 //!
@@ -50,6 +51,7 @@ pub mod record;
 pub mod renewal;
 pub mod report;
 pub mod rollout;
+pub mod rotation;
 pub mod schema;
 pub mod secret;
 pub mod service;

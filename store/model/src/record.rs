@@ -33,6 +33,8 @@ pub enum Record {
     Escrow,
     /// A part of an [app](crate::app).
     App,
+    /// A part of the [rotation](crate::rotation) of a password.
+    Rotation,
 }
 
 /// A key with its value, as a client or a node has it.
@@ -57,7 +59,7 @@ pub struct Violation(pub String);
 
 impl Record {
     /// The folders that contain records. Staged values are beside the keys that they replace.
-    pub const FOLDERS: [(Self, &str); 9] = [
+    pub const FOLDERS: [(Self, &str); 10] = [
         (Self::Certificate, CertificateName::PREFIX),
         (Self::Proposal, ProposedChange::PREFIX),
         (Self::Alert, ALERTS),
@@ -65,6 +67,7 @@ impl Record {
         (Self::Service, crate::service::FOLDER),
         (Self::Transit, crate::transit::FOLDER),
         (Self::Escrow, crate::escrow::RECORDS),
+        (Self::Rotation, crate::rotation::FOLDER),
         (Self::Rollout, Rollout::PREFIX),
         (Self::Schema, ConfigSchema::PREFIX),
     ];
@@ -87,6 +90,7 @@ impl Record {
             | Self::Service
             | Self::Transit
             | Self::Escrow
+            | Self::Rotation
             | Self::App => true,
             Self::Schema => resembles::<ConfigSchema>(value_of(key)),
             Self::Rollout => resembles::<Rollout>(value_of(key)),
@@ -119,7 +123,7 @@ impl Record {
             || folders.any(|(_, folder)| {
                 let first = match self {
                     // Clients cannot write these, so they would make a rollback of `holdfast/` fail.
-                    Self::Escrow => folder,
+                    Self::Escrow | Self::Rotation => folder,
                     _ => folder.split('/').next().unwrap_or(folder),
                 };
                 range.is_within(&KeyRange::prefix(first))

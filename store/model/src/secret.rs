@@ -6,7 +6,7 @@ use holdfast_proto::{Key, Value, ValueKind, overrides};
 use holdfast_seal::{Secret, SecretType};
 use serde::de::IgnoredAny;
 
-use crate::{certificate, proposal, rollout};
+use crate::{certificate, proposal, rollout, rotation};
 
 /// Creates a secret with the content and the type of a value.
 ///
@@ -103,10 +103,11 @@ pub fn type_of(kind: ValueKind) -> SecretType {
     }
 }
 
-/// The key whose rules protect a secret: the one that a proposal or rollout will write, or else the key itself.
+/// The key whose rules protect a secret: the one that a proposal, rollout or rotation will write, or else the key itself.
 pub fn final_key(key: &[u8]) -> &[u8] {
     rollout::unstaged(key)
         .or_else(|| proposal::unstaged(key))
+        .or_else(|| rotation::Part::Spare.owner(key))
         .unwrap_or(key)
 }
 

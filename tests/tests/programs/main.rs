@@ -30,6 +30,8 @@ mod other_users;
 mod package;
 mod releases;
 mod rollback;
+#[cfg(unix)]
+mod rotation;
 mod sealed_format;
 mod secret_ends;
 mod secret_life;

@@ -254,7 +254,13 @@ impl Call<'_> {
         let keys = snapshot.entries.iter().filter(|entry| {
             !matches!(
                 Record::possible_at(&entry.key),
-                Some(Record::Alert | Record::Service | Record::Transit | Record::Escrow)
+                Some(
+                    Record::Alert
+                        | Record::Service
+                        | Record::Transit
+                        | Record::Escrow
+                        | Record::Rotation
+                )
             )
         });
         let keys = keys.filter(|entry| !folder::is_lock(&self.prefix, entry));

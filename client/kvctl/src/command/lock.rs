@@ -9,18 +9,19 @@
     )
 )]
 
-use std::{ffi::OsString, path::PathBuf, process::ExitCode, time::Duration};
+use std::{ffi::OsString, process::ExitCode, time::Duration};
 
-use holdfast_client::{Client, LockError, LockGuard, LockOptions, limits};
+use holdfast_client::{LockError, LockGuard, LockOptions, limits};
 #[cfg(unix)]
-use holdfast_guard::{BootTime, Cause, Deadline, Ending, Guarded, Program, ProgramPlan};
-use holdfast_model::lease::certain_time;
+use holdfast_guard::{Ending, Program};
 
+#[cfg(unix)]
+use crate::leased_command::{GRACE, LeasedCommand};
 use crate::{
     convert::duration,
     error::{CommandError, Exit},
     session::Session,
-    signals::{self, StopSignals},
+    signals,
 };
 
 /// Run a command while holding a lock
@@ -78,12 +79,18 @@ impl Lock {
             self.name,
             guard.token()
         ));
-        let ending = match self.start(&client, &guard).await {
-            Ok(command) => self.hold(&client, &guard, &command, signals).await,
-            Err(error) => Err(CommandError::failed(format!(
-                "could not start the guard of the command: {error}"
-            ))),
+        let command = LeasedCommand {
+            client: &client,
+            lease: guard.lease(),
+            what: format!("the lock {}", self.name),
+            command: self.command.clone(),
+            variables: vec![
+                ("HOLDFAST_LOCK_TOKEN".to_owned(), guard.token().to_string()),
+                ("HOLDFAST_LOCK_NAME".to_owned(), self.name.clone()),
+            ],
+            input: None,
         };
+        let ending = command.run(guard.lost(), Some(signals)).await;
         let code = match ending {
             Ok(Ending::Exited(code)) => code,
             // As in a shell.
@@ -108,88 +115,6 @@ impl Lock {
             }
         }
         Ok(u8::try_from(code).map_or(ExitCode::FAILURE, ExitCode::from))
-    }
-
-    async fn start(&self, client: &Client, lock: &LockGuard) -> std::io::Result<Guarded> {
-        let socket = PathBuf::from(format!(
-            "@holdfast-guard-{:x}",
-            getrandom::u64().map_err(std::io::Error::other)?
-        ));
-        Guarded::command(&socket).spawn()?;
-        let plan = ProgramPlan {
-            command: self.command.clone(),
-            variables: vec![
-                ("HOLDFAST_LOCK_TOKEN".to_owned(), lock.token().to_string()),
-                ("HOLDFAST_LOCK_NAME".to_owned(), self.name.clone()),
-            ],
-            group: ProgramPlan::group_at_terminal(),
-            leaves_background: true,
-            is_from_settings: false,
-        };
-        let (now, left) = (BootTime::now(), lock.lease().remaining());
-        // After a failover of the cluster, too little may be left to start.
-        let is_renewed = left < self.ttl / 2
-            && matches!(
-                client.renew_lease(lock.lease().id(), self.ttl).await,
-                Ok(Some(_))
-            );
-        let renewed_at = if is_renewed {
-            now
-        } else {
-            now + left - certain_time(self.ttl)
-        };
-        Guarded::start(&socket, &plan, || self.deadline(renewed_at), true).await
-    }
-
-    /// Renews the lock until the command has ended, or was stopped because the lock is lost.
-    async fn hold(
-        &self,
-        client: &Client,
-        lock: &LockGuard,
-        command: &Guarded,
-        mut signals: StopSignals,
-    ) -> Result<Ending, CommandError> {
-        // More often than the lease does by itself, because the command needs a part of the time to stop.
-        let renewing = async {
-            loop {
-                let sent_at = BootTime::now();
-                if let Ok(Some(_)) = client.renew_lease(lock.lease().id(), self.ttl).await {
-                    command.extend(self.deadline(sent_at));
-                }
-                (sent_at + self.ttl / 10).reached().await;
-            }
-        };
-        let running = async {
-            loop {
-                tokio::select! {
-                    _ = command.until(|report| report.ending.is_some() || report.cause.is_some()) => break,
-                    () = lock.lost() => break,
-                    _ = signals.received() => command.interrupt(),
-                }
-            }
-            command.stop(GRACE).await
-        };
-        let report = tokio::select! {
-            never = renewing => never,
-            report = running => report,
-        };
-        report.ending.ok_or_else(|| {
-            CommandError::failed(match report.cause {
-                Some(Cause::Signal) => "the guard of the command was killed or hung, so the command was stopped".to_owned(),
-                _ => format!(
-                    "the lock {} was lost and the command was stopped; another client may hold the lock now",
-                    self.name
-                ),
-            })
-        })
-    }
-
-    fn deadline(&self, renewed_at: BootTime) -> Deadline {
-        Deadline::new(
-            renewed_at,
-            certain_time(self.ttl),
-            (self.ttl / 5).min(GRACE),
-        )
     }
 }
 
@@ -227,5 +152,3 @@ fn parse_ttl(text: &str) -> Result<Duration, String> {
 }
 
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
-/// The longest time between SIGTERM and SIGKILL.
-const GRACE: Duration = Duration::from_secs(5);

@@ -8,6 +8,7 @@ pub(crate) mod history;
 pub(crate) mod known;
 pub(crate) mod list;
 mod put;
+mod rotate;
 
 use clap::Subcommand;
 use holdfast_client::{Key, SecretWritten};
@@ -19,7 +20,7 @@ use crate::{
     session::Session,
 };
 
-/// Store, open and destroy secrets: values that the cluster stores encrypted
+/// Store, open, rotate and destroy secrets: values that the cluster stores encrypted
 #[derive(Debug, Subcommand)]
 pub(crate) enum Secret {
     Put(put::Put),
@@ -31,6 +32,7 @@ pub(crate) enum Secret {
     History(history::History),
     Destroy(destroy::Destroy),
     Generate(generate::Generate),
+    Rotate(rotate::Rotate),
 }
 
 impl Secret {
@@ -43,6 +45,7 @@ impl Secret {
             Self::History(command) => command.run(session).await,
             Self::Destroy(command) => command.run(session).await,
             Self::Generate(command) => command.run(session).await,
+            Self::Rotate(command) => command.run(session).await,
         }
     }
 }

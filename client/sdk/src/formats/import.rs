@@ -81,13 +81,15 @@ pub async fn compare(
     let mut comparison = Comparison::new(document, prefix, deletes_rest)?;
     let range = KeyRange::prefix(import_prefix(prefix));
     let mut pages = client.pages(range, RangeOptions::default());
+    let rotated = client.secrets().rotated(&import_prefix(prefix)).await?;
     let mut revision = None;
     while let Some(page) = pages.next().await? {
         revision = Revision::new(page.revision);
         for entry in page.entries {
-            match (entry.lease, current(entry)) {
-                (None, Some(current)) => comparison.add(current)?,
-                (Some(_), Some(current)) => comparison.add_leased(current),
+            let is_setting = entry.lease.is_none() && !rotated.contains_key(&entry.key);
+            match (is_setting, current(entry)) {
+                (true, Some(current)) => comparison.add(current)?,
+                (false, Some(current)) => comparison.add_leased(current),
                 (_, None) => {}
             }
         }

@@ -22,7 +22,7 @@ pub struct ImportPlan {
     leased: Leased,
 }
 
-/// The keys with a lease, which no import writes or deletes.
+/// The keys with a lease and those of rotated logins, which no import writes or deletes.
 #[derive(Clone, Debug, Default)]
 struct Leased {
     all: BTreeSet<Key>,
@@ -155,7 +155,7 @@ impl ImportPlan {
         self.kept
     }
 
-    /// The keys that stay as they are because they have a lease, although the import has another value for them.
+    /// The keys that stay as they are because they have a lease or belong to a rotated login, although the import has another value for them.
     pub fn leased(&self) -> &[Key] {
         &self.leased.differing
     }

@@ -51,7 +51,7 @@ pub use recipe::{Alphabet, Recipe, RecipeError};
 /// ```
 #[derive(Clone, Debug)]
 pub struct SecretsClient {
-    pub(super) client: Client,
+    pub(crate) client: Client,
 }
 
 /// A revealed secret.
@@ -361,7 +361,7 @@ pub(crate) fn stage(
 }
 
 /// Copies the plaintext into a [`Secret`] and wipes the response's buffer.
-fn into_secret(plaintext: Bytes) -> Secret {
+pub(crate) fn into_secret(plaintext: Bytes) -> Secret {
     let secret = Secret::from(plaintext.to_vec());
     // Succeeds if nothing else references the buffer, which is the case for a complete response.
     if let Ok(mut buffer) = plaintext.try_into_mut() {

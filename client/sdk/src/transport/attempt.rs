@@ -64,6 +64,10 @@ impl Attempt {
             .max_encoding_message_size(limits::MESSAGE_BYTES)
     }
 
+    pub(crate) fn rotations(&self) -> v1::rotations_client::RotationsClient<CheckedChannel> {
+        v1::rotations_client::RotationsClient::new(self.channel())
+    }
+
     pub(crate) fn secrets(&self) -> v1::secrets_client::SecretsClient<CheckedChannel> {
         v1::secrets_client::SecretsClient::new(self.channel())
             .max_decoding_message_size(limits::MESSAGE_BYTES)

@@ -67,6 +67,8 @@ impl_has_header!(
     KnownToResponse,
     SecretDestroyResponse,
     ForgetHistoryResponse,
+    RotationResponse,
+    RotationListResponse,
     CertificateResponse,
     KeyringStatusResponse,
     InitRecoveryResponse,

@@ -1,5 +1,6 @@
 //! Finds the records in a range, which bulk commands leave out unless the range names them.
 
+pub mod logins;
 pub mod staged;
 
 use holdfast_core::{State, ValueLocation};

@@ -23,7 +23,7 @@ use tonic::Status;
 use super::{convert::unexpected, history};
 use crate::{
     access::{Caller, Permit},
-    admission::{Actor, Change, Write, review::rehearse_all},
+    admission::{Actor, Change, Write, records::logins, review::rehearse_all},
     api::transaction::{delete, nothing_newer, step},
     context::{NodeContext, deadline::pause},
     keyring::envelopes::OPENS_SOON,
@@ -156,6 +156,11 @@ impl RangeWrite {
 pub fn is_leased(state: &State, key: &[u8]) -> bool {
     let entry = state.get(key);
     entry.is_some_and(|entry| entry.meta.lease.is_some())
+}
+
+/// Whether a key is a rotated password or its user. A plan leaves those as it leaves leased keys.
+pub fn is_login(state: &State, key: &Key) -> bool {
+    logins::of(state, key.as_bytes()).is_some()
 }
 
 /// Whether the newest value of a key is a secret, also if the key was deleted since.

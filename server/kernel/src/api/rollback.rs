@@ -2,7 +2,7 @@
 //!
 //! Secrets are encrypted again for their new version and never returned. They are compared only to resume batches, and only
 //! for callers who may reveal them, since others could test guesses.
-//! A plain version returns as a secret if one has followed it, or if its key takes no plaintext. Leased keys stay as they are, and so do records, unless the
+//! A plain version returns as a secret if one has followed it, or if its key takes no plaintext. Leased keys and rotated logins stay as they are, and so do records, unless the
 //! range names them.
 
 use std::{collections::BTreeSet, sync::Arc, time::Instant};
@@ -15,8 +15,8 @@ use tonic::Status;
 use super::{
     history,
     range_write::{
-        Plan, RangeWrite, as_secret, is_leased, is_published, is_secret, needs_encryption,
-        planned_put,
+        Plan, RangeWrite, as_secret, is_leased, is_login, is_published, is_secret,
+        needs_encryption, planned_put,
     },
 };
 use crate::{
@@ -94,13 +94,16 @@ pub(super) fn undone(
     let permit = compares_for.map(|caller| caller.permit(state));
     let known = state.known_differences(range, to);
     let known = known.map_err(|error| status::not_readable(state, &error))?;
-    if range.as_single().is_some() {
+    if let Some(key) = range.as_single() {
+        check_no_login(state, key)?;
         known
             .differences
             .iter()
             .try_for_each(|it| check_no_lease(it, to))?;
     }
-    let is_included = |key: &Key| !history::is_record(store, state, range, key, [to, now]);
+    let is_included = |key: &Key| {
+        !history::is_record(store, state, range, key, [to, now]) && !is_login(state, key)
+    };
     let skips_lost = skips_lost && range.as_single().is_none();
     // The parts of a record belong together.
     let may_skip = |key: &Key| skips_lost && records::kind(state, key).is_none();
@@ -189,6 +192,16 @@ fn check_no_lease(difference: &Difference, to: Revision) -> Result<(), Status> {
         "{} has a lease, or had one at revision {to}, so it cannot be rolled back; nothing was changed; change it in the \
          program that writes it",
         difference.key
+    )))
+}
+
+fn check_no_login(state: &State, key: &[u8]) -> Result<(), Status> {
+    let Some((secret, _)) = records::logins::of(state, key) else {
+        return Ok(());
+    };
+    Err(Reason::NotPossible.status(format!(
+        "{secret} is rotated, so its earlier logins no longer work; nothing was changed; use `kvctl secret rotate`, with --cancel \
+         while a rotation runs"
     )))
 }
 

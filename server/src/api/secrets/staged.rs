@@ -11,7 +11,7 @@ use holdfast_model::{proposal, rollout, secret};
 use holdfast_proto::{Key, Revision};
 
 /// Precedes the destruction `write`, and needs the same right. Returns the number of copies.
-pub(super) async fn destroy_copies(
+pub(crate) async fn destroy_copies(
     context: &Arc<NodeContext>,
     write: &Write,
     deadline: Instant,

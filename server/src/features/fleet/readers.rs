@@ -17,7 +17,6 @@ use crate::features::holders::is_revoked;
 
 /// Each reader of a key once, with its progress towards a revision that has written the key. Those that have been silent for
 /// more than a week are left out. A reader has a name only if `may_list` accepts the prefix by which it was found.
-#[allow(dead_code, reason = "for rotations")]
 pub(crate) fn of(
     state: &State,
     key: &Key,

@@ -108,7 +108,7 @@ pub(super) fn findings(state: &State, loss: LastLoss) -> impl Iterator<Item = Fi
     named.chain(certificates)
 }
 
-pub(super) fn last_loss(context: &NodeContext, state: &State) -> LastLoss {
+pub(crate) fn last_loss(context: &NodeContext, state: &State) -> LastLoss {
     let accepted = state.get(ACCEPTED_KEY.as_bytes());
     let accepted = accepted.map_or(0, |entry| entry.meta.revision.get());
     LastLoss {

@@ -49,6 +49,10 @@ fn samples(kind: Record) -> &'static [(&'static str, May)] {
             ("holdfast/escrow/pc", May::Remove),
             ("escrow/pc/disk/1.revealed", May::Touch),
         ],
+        Record::Rotation => &[
+            ("holdfast/rotations/record/db/password", May::Nothing),
+            ("holdfast/rotations/spare/db/password", May::Nothing),
+        ],
         Record::App => &[
             ("holdfast/apps/shop/files/content/", May::Nothing),
             ("holdfast/apps/shop/files/manifest", May::Nothing),
@@ -215,6 +219,10 @@ async fn create_records(cluster: &Cluster, admin: &User) -> Agent {
         admin.ok(line).await;
     }
     add(cluster, admin, "shop", "").await.success();
+    let rotation = admin
+        .run("secret rotate db/password --note test -- false")
+        .await;
+    rotation.fails(1, &["could not set"]);
 
     let machine = User::with(cluster, "pc", "--allow read,create:escrow/pc/")
         .await

@@ -165,6 +165,11 @@ pub(super) fn fleet_report(grants: &Grants, message: &Bytes) -> Result<(), Denia
     Ok(())
 }
 
+pub(super) fn rotation_list(grants: &Grants, message: &Bytes) -> Result<(), Denial> {
+    let request: v1::RotationListRequest = decode(message)?;
+    grants.read(&KeyRange::prefix(request.prefix))
+}
+
 pub(super) fn fleet_list(grants: &Grants, message: &Bytes) -> Result<(), Denial> {
     let request: v1::FleetListRequest = decode(message)?;
     grants.read(&KeyRange::prefix(request.prefix))

@@ -283,6 +283,16 @@ pub(super) const METHODS: &[Method] = &[
         Route::Write,
         keys(authorize::offer_key),
     ),
+    row(
+        "holdfast.v1.Rotations/Advance",
+        Route::Write,
+        operators("rotations of passwords"),
+    ),
+    row(
+        "holdfast.v1.Rotations/List",
+        Route::Read,
+        keys(authorize::rotation_list),
+    ),
     row("holdfast.v1.Escrow/Find", Route::Read, ESCROW),
     row("holdfast.v1.Escrow/Report", Route::Read, ESCROW),
     row("holdfast.v1.Escrow/CheckIn", Route::Write, ESCROW),

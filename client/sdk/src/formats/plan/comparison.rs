@@ -118,7 +118,7 @@ impl Comparison {
         Ok(())
     }
 
-    /// Takes a key of the current state out of the import, because it has a lease.
+    /// Takes a key of the current state out of the import, because it has a lease or belongs to a rotated login.
     pub(in crate::formats) fn add_leased(&mut self, current: Current) {
         match self.wanted.remove(&current.key) {
             Some(after) if is_same_value(&after, &current.value) => self.unchanged += 1,

@@ -156,6 +156,8 @@ pub(super) const METHODS: &[Method] = &[
     Method::new("holdfast.v1.Fleet/Forget", keys(&[Read, Delete])),
     // Every reader of a configuration has to know whose overrides are valid.
     Method::new("holdfast.v1.Fleet/Administrators", keys(&[Read])),
+    Method::new("holdfast.v1.Rotations/Advance", keys(&[Write])),
+    Method::new("holdfast.v1.Rotations/List", keys(&[List, Read, Write])).reads(),
     Method::new("holdfast.v1.Escrow/Find", keys(&[List])).reads(),
     Method::new("holdfast.v1.Escrow/Report", keys(&[List])).reads(),
     Method::new("holdfast.v1.Escrow/CheckIn", keys(&[Write, Create])),

@@ -15,8 +15,8 @@ use holdfast_kernel::{
     api::{
         convert,
         range_write::{
-            Plan, RangeWrite, as_secret, is_leased, is_published, is_secret, needs_encryption,
-            planned_put,
+            Plan, RangeWrite, as_secret, is_leased, is_login, is_published, is_secret,
+            needs_encryption, planned_put,
         },
     },
     audit::{Entry as AuditEntry, action},
@@ -231,7 +231,7 @@ impl Planner {
             let is_settled = settled.iter().any(|range| range.contains(key.as_bytes()));
             let is_spared = is_settled || is_left_out(&self.backup) || is_left_out(state);
             let has_lease = entry.meta.lease.is_some() || is_leased(state, key.as_bytes());
-            !has_lease && !is_spared
+            !has_lease && !is_spared && !is_login(state, key)
         };
         for (key, entry) in self.backup.range(&self.range).filter(is_included) {
             if let Some(put) = self.put(state, &draft.plan, key, entry)? {

@@ -146,6 +146,10 @@ const READS: &[Case] = &[
         }
         .encode_to_vec()
     }),
+    ("Rotations/List", |at| {
+        let prefix = at.to_owned().into();
+        v1::RotationListRequest { prefix }.encode_to_vec()
+    }),
     ("Fleet/List", |at| {
         let prefix = at.to_owned().into();
         v1::FleetListRequest {

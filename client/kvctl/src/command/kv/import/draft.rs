@@ -230,7 +230,7 @@ fn warn_about_plan(output: &Output, plan: &ImportPlan) {
     if !plan.leased().is_empty() {
         let keys: Vec<_> = plan.leased().iter().map(Key::to_string).collect();
         output.warn(format_args!(
-            "these keys have a lease, so they stay as they are: {}; change them in the program that has written them",
+            "these keys have a lease or belong to a rotated login, so they stay as they are: {}; change them in the program that has written them",
             keys.join(", ")
         ));
     }
