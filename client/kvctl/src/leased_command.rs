@@ -1,12 +1,6 @@
 //! Runs a command under a guard, which stops it before a lease can end. That also holds if kvctl is killed or paused.
 
-use std::{
-    ffi::OsString,
-    io,
-    path::PathBuf,
-    process::Stdio,
-    time::Duration,
-};
+use std::{ffi::OsString, io, path::PathBuf, process::Stdio, time::Duration};
 
 use holdfast_client::{Client, Lease, Secret};
 use holdfast_guard::{BootTime, Cause, Deadline, Ending, Guarded, ProgramPlan};

@@ -75,6 +75,12 @@ async fn the_old_login_ends_after_its_reader_has_the_new_one_and_never_returns()
             .contains("not due")
     );
 
+    let listed = admin.json("secret list db/").await;
+    assert!(
+        listed["entries"][0]["next_rotation_at"].is_string(),
+        "{listed}"
+    );
+
     let file = system.folder.join("db.env").display().to_string();
     fs::write(&file, "user=a\npassword=old-password\nhost=db1\n").unwrap();
     for command in [

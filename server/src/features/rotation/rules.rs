@@ -16,7 +16,8 @@ use holdfast_model::{
 use holdfast_proto::{Key, KeyRange, overrides};
 
 pub(super) fn applies_to(state: &State, steps: &[Step<'_>]) -> bool {
-    let is_of_login = |key: &[u8]| secrecy::with_settings(key).any(|it| logins::of(state, it).is_some());
+    let is_of_login =
+        |key: &[u8]| secrecy::with_settings(key).any(|it| logins::of(state, it).is_some());
     logins::exist(state)
         && steps.iter().any(|step| match step {
             Step::Put(put) => is_of_login(&put.key),

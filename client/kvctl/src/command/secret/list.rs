@@ -26,7 +26,7 @@ use crate::{
     session::Session,
 };
 
-/// List secrets with version, age, author and expiry, without opening them
+/// List secrets with version, age, author, expiry and next rotation, without opening them
 #[derive(Debug, clap::Args)]
 #[command(mut_arg(
     "prefix",
@@ -89,6 +89,7 @@ impl List {
                     age(secret.at),
                     secret.author.clone(),
                     dates::cell(dates.expires_at),
+                    dates::cell(dates.next_rotation_at),
                 ]
             });
             let headings = [
@@ -98,6 +99,7 @@ impl List {
                 "AGE",
                 "AUTHOR",
                 "EXPIRES (UTC)",
+                "NEXT ROTATION",
             ];
             output.rows(headings, rows.collect())?;
         }
@@ -190,7 +192,7 @@ mod tests {
         let secret = entry::sample("a/b", Value::Sealed(Default::default()));
         assert_eq!(
             entry_json(&secret, &Dates::default()).to_string(),
-            r#"{"key":"a/b","revision":7,"created":3,"version":2,"lease":"00000000000000ff","author":"client/admin","at":"2023-11-14T22:13:20.000Z","note":"why","expires_at":null}"#
+            r#"{"key":"a/b","revision":7,"created":3,"version":2,"lease":"00000000000000ff","author":"client/admin","at":"2023-11-14T22:13:20.000Z","note":"why","expires_at":null,"next_rotation_at":null}"#
         );
     }
 }

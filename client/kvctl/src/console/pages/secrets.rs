@@ -59,7 +59,14 @@ pub(super) async fn list(console: &Console, request: &Request) -> Outcome {
             next: scanned.next,
             remaining: scanned.remaining,
         };
-        let headings = ["Name", "Version", "Age", "Author", "Expires (UTC)"];
+        let headings = [
+            "Name",
+            "Version",
+            "Age",
+            "Author",
+            "Expires (UTC)",
+            "Next rotation",
+        ];
         keys::listing("secrets", request, &headings, &scanned)
     } else {
         keys::not_listable("secrets", prefix)
@@ -93,6 +100,7 @@ fn row(entry: &Entry, dates: &Dates) -> Markup {
             td { (age(entry.at)) }
             td { (escape(&entry.author)) }
             td { (dates::cell(dates.expires_at)) }
+            td { (dates::cell(dates.next_rotation_at)) }
         }
     }
 }

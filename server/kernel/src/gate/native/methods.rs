@@ -157,7 +157,11 @@ pub(super) const METHODS: &[Method] = &[
     // Every reader of a configuration has to know whose overrides are valid.
     Method::new("holdfast.v1.Fleet/Administrators", keys(&[Read])),
     Method::new("holdfast.v1.Rotations/Advance", keys(&[Write])),
-    Method::new("holdfast.v1.Rotations/List", keys(&[List, Read, Write])).reads(),
+    Method::new(
+        "holdfast.v1.Rotations/List",
+        keys(&[List, Read, Write, Create]),
+    )
+    .reads(),
     Method::new("holdfast.v1.Escrow/Find", keys(&[List])).reads(),
     Method::new("holdfast.v1.Escrow/Report", keys(&[List])).reads(),
     Method::new("holdfast.v1.Escrow/CheckIn", keys(&[Write, Create])),
