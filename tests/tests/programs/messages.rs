@@ -171,7 +171,7 @@ const NEVER_SHOWN: &[&str] = &[
     "server/src/features/recovery/re",
     "server/kernel/src/dir/configuration.rs",
     "server/kernel/src/dir/error.rs",
-    "server/kernel/src/dir/node_key.rs",
+    "server/kernel/src/dir/node_key",
     // Clients on the network.
     "client/sdk/src/client/discovery.rs",
     "client/sdk/src/client/renewal.rs",
@@ -231,6 +231,7 @@ const LOSES_ITS_CALLS: &[&str] = &[
     // Fatal errors, the log, and the reason for a wait.
     "server/kernel/src/api/cluster/listed.rs",
     "server/kernel/src/dir/error.rs",
+    "server/kernel/src/dir/node_key_error.rs",
     "server/src/embedded",
     "server/src/features/backup/mod.rs",
     "server/src/features/recovery",

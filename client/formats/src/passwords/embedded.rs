@@ -68,6 +68,8 @@ fn has_named_secret(text: &str) -> bool {
             .split([';', '&', '\n', '=', ':', '}'])
             .next()
             .unwrap_or_default();
+        // In JSON on one line, the next field follows the closing quote.
+        let value = value.split_once("\",").map_or(value, |(value, _)| value);
         let is_url = matches!(value.trim().trim_prefix('"'), "http" | "https");
         is_assignment
             && !is_url

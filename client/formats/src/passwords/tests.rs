@@ -254,6 +254,12 @@ fn passwords_in_addresses_and_connection_strings_are_recognised() {
 }
 
 #[test]
+fn a_field_of_compact_json_ends_at_its_quote() {
+    assert!(!is_found("doc", r#"{"key":"bank/t","replaces":1}"#));
+    assert!(is_found("doc", r#"{"password":"hunter2","port":1}"#));
+}
+
+#[test]
 fn secrets_inside_lists_are_found() {
     let json = |text: &str| looks_secret("value", &Value::Json(text.to_owned()));
     for text in [

@@ -174,7 +174,7 @@ fn commands_for_plaintext_values_reject_secrets() {
             .fails(1, &["kvctl secret get svc/db"]);
     }
     home.kvctl(&["put", "svc/db", "plain"])
-        .fails(1, &["--replace-secret", "nothing was written"]);
+        .fails(1, &["is a secret", "not applied"]);
     home.kvctl(&["export", "svc", "--format", "env"])
         .fails(1, &["all keys with the prefix svc/ are secrets"]);
     home.kvctl(&["put", "svc/name", "billing"]).succeeds();
