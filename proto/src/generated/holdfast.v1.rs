@@ -14984,9 +14984,9 @@ pub struct RotationResponse {
     /// with `run`, as bytes: the one that stays
     #[prost(message, optional, tag = "11")]
     pub password: ::core::option::Option<Value>,
-    /// while it waits for them, and with the call that ends the old login
+    /// without entries; while it waits for them, and with the call that ends the old login
     #[prost(message, repeated, tag = "12")]
-    pub readers: ::prost::alloc::vec::Vec<RotationReader>,
+    pub readers: ::prost::alloc::vec::Vec<FleetReader>,
     #[prost(oneof = "rotation_response::Answer", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10")]
     pub answer: ::core::option::Option<rotation_response::Answer>,
 }
@@ -15029,102 +15029,6 @@ pub struct RotationCall {
     pub old_user: ::prost::alloc::string::String,
     #[prost(bool, tag = "4")]
     pub is_urgent: bool,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RotationReader {
-    /// absent: the caller may not list it
-    #[prost(string, optional, tag = "1")]
-    pub name: ::core::option::Option<::prost::alloc::string::String>,
-    #[prost(enumeration = "rotation_reader::Progress", tag = "2")]
-    pub progress: i32,
-    #[prost(enumeration = "rotation_reader::Presence", tag = "3")]
-    pub presence: i32,
-    #[prost(uint64, tag = "4")]
-    pub since_ms: u64,
-}
-/// Nested message and enum types in `RotationReader`.
-pub mod rotation_reader {
-    #[derive(
-        Clone,
-        Copy,
-        Debug,
-        PartialEq,
-        Eq,
-        Hash,
-        PartialOrd,
-        Ord,
-        ::prost::Enumeration
-    )]
-    #[repr(i32)]
-    pub enum Progress {
-        Pending = 0,
-        Rejected = 1,
-        Loaded = 2,
-        Healthy = 3,
-    }
-    impl Progress {
-        /// String value of the enum field names used in the ProtoBuf definition.
-        ///
-        /// The values are not transformed in any way and thus are considered stable
-        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-        pub fn as_str_name(&self) -> &'static str {
-            match self {
-                Self::Pending => "PROGRESS_PENDING",
-                Self::Rejected => "PROGRESS_REJECTED",
-                Self::Loaded => "PROGRESS_LOADED",
-                Self::Healthy => "PROGRESS_HEALTHY",
-            }
-        }
-        /// Creates an enum from field names used in the ProtoBuf definition.
-        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-            match value {
-                "PROGRESS_PENDING" => Some(Self::Pending),
-                "PROGRESS_REJECTED" => Some(Self::Rejected),
-                "PROGRESS_LOADED" => Some(Self::Loaded),
-                "PROGRESS_HEALTHY" => Some(Self::Healthy),
-                _ => None,
-            }
-        }
-    }
-    #[derive(
-        Clone,
-        Copy,
-        Debug,
-        PartialEq,
-        Eq,
-        Hash,
-        PartialOrd,
-        Ord,
-        ::prost::Enumeration
-    )]
-    #[repr(i32)]
-    pub enum Presence {
-        Reporting = 0,
-        Silent = 1,
-        Revoked = 2,
-    }
-    impl Presence {
-        /// String value of the enum field names used in the ProtoBuf definition.
-        ///
-        /// The values are not transformed in any way and thus are considered stable
-        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-        pub fn as_str_name(&self) -> &'static str {
-            match self {
-                Self::Reporting => "PRESENCE_REPORTING",
-                Self::Silent => "PRESENCE_SILENT",
-                Self::Revoked => "PRESENCE_REVOKED",
-            }
-        }
-        /// Creates an enum from field names used in the ProtoBuf definition.
-        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-            match value {
-                "PRESENCE_REPORTING" => Some(Self::Reporting),
-                "PRESENCE_SILENT" => Some(Self::Silent),
-                "PRESENCE_REVOKED" => Some(Self::Revoked),
-                _ => None,
-            }
-        }
-    }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RotationListRequest {

@@ -4,7 +4,7 @@
 mod tests;
 mod uptake;
 
-use holdfast_proto::v1::{FleetPresence, FleetProgress};
+use holdfast_proto::v1::{FleetPresence, FleetProgress, FleetReader};
 use serde::{Deserialize, Serialize};
 
 pub use self::uptake::{Evidence, Uptake};
@@ -57,6 +57,30 @@ impl Progress {
     /// Whether the reader no longer needs an older value.
     pub fn has_loaded(self) -> bool {
         matches!(self, Self::Loaded | Self::Healthy)
+    }
+}
+
+/// Without its entry.
+impl From<Reader> for FleetReader {
+    fn from(reader: Reader) -> Self {
+        Self {
+            entry: None,
+            name: reader.name.unwrap_or_default(),
+            progress: FleetProgress::from(reader.progress).into(),
+            presence: FleetPresence::from(reader.presence).into(),
+            since_ms: reader.since_ms,
+        }
+    }
+}
+
+impl From<&FleetReader> for Reader {
+    fn from(wire: &FleetReader) -> Self {
+        Self {
+            name: (!wire.name.is_empty()).then(|| wire.name.clone()),
+            progress: wire.progress().into(),
+            presence: wire.presence().into(),
+            since_ms: wire.since_ms,
+        }
     }
 }
 

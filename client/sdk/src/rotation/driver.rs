@@ -188,7 +188,7 @@ impl<'a> Driver<'a> {
         Ok(Response {
             answer: response.answer.ok_or(InvalidResponse("answer"))?.into(),
             password,
-            readers: response.readers.into_iter().map(Into::into).collect(),
+            readers: response.readers.iter().map(Into::into).collect(),
         })
     }
 

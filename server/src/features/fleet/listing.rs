@@ -77,10 +77,7 @@ impl<'a> Listing<'a> {
         let readers = readers::with_reports(self.state, key, revision, now, may_list).into_iter();
         let readers = readers.map(|(reader, sender, stored)| v1::FleetReader {
             entry: reader.name.is_some().then(|| self.entry(sender, stored)),
-            name: reader.name.unwrap_or_default(),
-            progress: v1::FleetProgress::from(reader.progress).into(),
-            presence: v1::FleetPresence::from(reader.presence).into(),
-            since_ms: reader.since_ms,
+            ..reader.into()
         });
         v1::FleetReadersResponse {
             header: None,

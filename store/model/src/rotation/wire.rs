@@ -1,12 +1,10 @@
-//! Requests, answers and readers as messages.
+//! Requests and answers as messages.
 
 use holdfast_proto::v1::{
-    self, rotation_reader, rotation_request::Event as WireEvent,
-    rotation_response::Answer as WireAnswer,
+    self, rotation_request::Event as WireEvent, rotation_response::Answer as WireAnswer,
 };
 
 use super::steps::{Answer, Call, Event, Mode, Request};
-use crate::reader::{Presence, Progress, Reader};
 
 impl From<&v1::RotationRequest> for Request {
     fn from(wire: &v1::RotationRequest) -> Self {
@@ -95,48 +93,6 @@ impl From<WireAnswer> for Answer {
             }),
             WireAnswer::Rotated(true) => Self::Rotated,
             WireAnswer::Rotated(false) => Self::Cancelled,
-        }
-    }
-}
-
-impl From<Reader> for v1::RotationReader {
-    fn from(reader: Reader) -> Self {
-        let progress = match reader.progress {
-            Progress::Pending => rotation_reader::Progress::Pending,
-            Progress::Rejected => rotation_reader::Progress::Rejected,
-            Progress::Loaded => rotation_reader::Progress::Loaded,
-            Progress::Healthy => rotation_reader::Progress::Healthy,
-        };
-        let presence = match reader.presence {
-            Presence::Reporting => rotation_reader::Presence::Reporting,
-            Presence::Silent => rotation_reader::Presence::Silent,
-            Presence::Revoked => rotation_reader::Presence::Revoked,
-        };
-        Self {
-            name: reader.name,
-            progress: progress.into(),
-            presence: presence.into(),
-            since_ms: reader.since_ms,
-        }
-    }
-}
-
-impl From<v1::RotationReader> for Reader {
-    fn from(wire: v1::RotationReader) -> Self {
-        Self {
-            progress: match wire.progress() {
-                rotation_reader::Progress::Pending => Progress::Pending,
-                rotation_reader::Progress::Rejected => Progress::Rejected,
-                rotation_reader::Progress::Loaded => Progress::Loaded,
-                rotation_reader::Progress::Healthy => Progress::Healthy,
-            },
-            presence: match wire.presence() {
-                rotation_reader::Presence::Reporting => Presence::Reporting,
-                rotation_reader::Presence::Silent => Presence::Silent,
-                rotation_reader::Presence::Revoked => Presence::Revoked,
-            },
-            name: wire.name,
-            since_ms: wire.since_ms,
         }
     }
 }

@@ -62,18 +62,11 @@ impl KeyReaders {
     fn from_wire(wire: v1::FleetReadersResponse) -> Option<Self> {
         let written = Some(wire.revision).filter(|revision| *revision != 0)?;
         let now = Timestamp::from_millis(wire.now_ms);
-        let readers = wire.readers.into_iter().map(|one| {
-            let (progress, presence) = (one.progress().into(), one.presence().into());
-            let entry = one.entry;
-            KeyReader {
-                reader: Reader {
-                    name: entry.is_some().then_some(one.name),
-                    progress,
-                    presence,
-                    since_ms: one.since_ms,
-                },
-                entry: entry.map(|entry| FleetEntry::from_wire(entry, |_| written, now)),
-            }
+        let readers = wire.readers.into_iter().map(|one| KeyReader {
+            reader: Reader::from(&one),
+            entry: one
+                .entry
+                .map(|entry| FleetEntry::from_wire(entry, |_| written, now)),
         });
         let mut readers = Vec::from_iter(readers);
         readers.sort_by_key(|one| !one.reader.is_awaited());
