@@ -60,8 +60,8 @@ async fn the_old_login_ends_after_its_reader_has_the_new_one_and_never_returns()
     );
     let password = system.stored_login("b").await;
     assert!(!format!("{rotated:?}").contains(&password));
-    assert_eq!(service.current().user, "b");
-    assert_eq!(service.current().password.expose(), &password);
+    assert_eq!(service.load().user, "b");
+    assert_eq!(service.load().password.expose(), &password);
     assert_eq!(system.calls(), ["set b a", "revoke b a"]);
     let older = admin
         .run(&format!("secret get db/password --revision {before}"))
@@ -86,7 +86,7 @@ async fn the_old_login_ends_after_its_reader_has_the_new_one_and_never_returns()
     for command in [
         format!("rollback --prefix db/ --to {before} --yes"),
         format!("import {file} --prefix db --secret password --sync --yes"),
-        format!("backup restore {backup} --prefix db/ --yes"),
+        format!("backup restore {backup} --prefix db/"),
     ] {
         client.put("db/host", "db2").await.unwrap();
         admin.ok(&command).await;
@@ -116,8 +116,9 @@ async fn a_rejected_login_ends_nothing_and_can_be_cancelled() {
 
     let is_rejected = || async {
         let waiting = system.rotate("--wait 0s").await;
+        let is_rejected = waiting.stderr.contains("has rejected");
         waiting.fails(3, &["--cancel"]);
-        waiting.stderr.contains("has rejected").then_some(())
+        is_rejected.then_some(())
     };
     wait::until("a rejection", TIMEOUT, is_rejected)
         .await
@@ -272,6 +273,7 @@ impl System {
         let config = self
             .client
             .config::<Database>("db/")
+            .reveal("the test")
             .validate(move |_: &Database| {
                 accepts
                     .load(Ordering::SeqCst)

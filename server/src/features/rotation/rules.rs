@@ -21,7 +21,7 @@ pub(super) fn applies_to(state: &State, steps: &[Step<'_>]) -> bool {
     logins::exist(state)
         && steps.iter().any(|step| match step {
             Step::Put(put) => is_of_login(&put.key),
-            Step::Delete(range) => range.as_single().is_none_or(is_of_login),
+            Step::Delete(range) => range.as_single().is_none_or(|key| is_of_login(key)),
             Step::Compare(_) => false,
         })
 }
