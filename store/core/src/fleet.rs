@@ -245,11 +245,13 @@ impl StoredReport {
         // A restarted process with the same content does not reset the time.
         let (unchanged_since, earlier) = if new.report.has_same_content(&before.report) {
             (before.unchanged_since, before.earlier.clone())
-        } else if new.report.continues(&before.report) {
+        } else if !new.report.continues(&before.report) {
+            (reported_at, Steps::default())
+        } else if before.report.awaits_check() {
+            (reported_at, before.earlier.clone())
+        } else {
             let (revision, since) = (before.report.revision(), before.unchanged_since);
             (reported_at, before.earlier.with(revision, since, now))
-        } else {
-            (reported_at, Steps::default())
         };
         Self {
             unchanged_since,
@@ -294,7 +296,7 @@ impl StoredReport {
         }
     }
 
-    /// Since when the client has reported at least this revision, and otherwise the same as now. It may be later than the
+    /// Since when the client has had at least this revision, with its checks done and no new trouble. It may be later than the
     /// truth, but never earlier.
     pub fn steady_since(&self, revision: u64) -> Timestamp {
         self.earlier

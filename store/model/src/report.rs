@@ -3,7 +3,10 @@
 //! Reports are part of the state's hash, and other releases read them. So the names and fixed results never change.
 
 use holdfast_proto::{
-    fleet::{ALL_PREFIXES_ITEM, PREFIX_ITEM, ROLLOUTS_ITEM},
+    fleet::{
+        ALL_PREFIXES_ITEM, HEALTH_UNCHECKED, HOOK_NOT_RUN, INCOMPLETE_ITEM, PREFIX_ITEM,
+        ROLLOUTS_ITEM,
+    },
     v1::FleetItem,
 };
 
@@ -98,12 +101,14 @@ impl ItemKind<'_> {
             Self::Encrypts => "encrypts",
             Self::Decrypted => "decrypted",
             Self::MemoryOnly => "memory-only",
-            Self::Hook | Self::HookNotRun | Self::HookSucceeded | Self::HookNotNeeded => "hook",
-            Self::Health | Self::HealthUnchecked => "health",
+            Self::Hook | Self::HookNotRun | Self::HookSucceeded | Self::HookNotNeeded => {
+                HOOK_NOT_RUN.0
+            }
+            Self::Health | Self::HealthUnchecked => HEALTH_UNCHECKED.0,
             Self::Rollouts => ROLLOUTS_ITEM,
             Self::Prefix => PREFIX_ITEM,
             Self::AllPrefixes => ALL_PREFIXES_ITEM,
-            Self::Incomplete => "incomplete",
+            Self::Incomplete => INCOMPLETE_ITEM,
             Self::PlainSecret => "plain-secret",
             Self::Fallback => "fallback",
             Self::Search => "search",
@@ -122,10 +127,10 @@ impl ItemKind<'_> {
     /// The result of a special case. Empty if items of this kind may have any result.
     pub fn result(self) -> String {
         match self {
-            Self::HookNotRun => "not run yet".to_owned(),
+            Self::HookNotRun => HOOK_NOT_RUN.1.to_owned(),
             Self::HookSucceeded => "succeeded".to_owned(),
             Self::HookNotNeeded => "not needed: the service does not run here".to_owned(),
-            Self::HealthUnchecked => "not checked yet".to_owned(),
+            Self::HealthUnchecked => HEALTH_UNCHECKED.1.to_owned(),
             Self::FailedOnce => "the newest files have failed once".to_owned(),
             Self::FailedTwoSteps => "the newest files and those before them do not work".to_owned(),
             Self::OtherDefinition(app) => format!(

@@ -4,7 +4,10 @@ use std::{iter, sync::Arc};
 
 use bytes::Bytes;
 use holdfast_proto::{
-    fleet::{ALL_PREFIXES_ITEM, PREFIX_ITEM, ROLLOUTS_ITEM},
+    fleet::{
+        ALL_PREFIXES_ITEM, HEALTH_UNCHECKED, HOOK_NOT_RUN, INCOMPLETE_ITEM, PREFIX_ITEM,
+        ROLLOUTS_ITEM,
+    },
     limits, v1,
 };
 use prost::Message as _;
@@ -182,15 +185,29 @@ impl Report {
         what(self) == what(other)
     }
 
-    /// Whether it differs from an earlier report only by revisions that have not gone back.
+    /// Whether the client has not gone back since an earlier report, and no trouble has begun or ended.
     pub(super) fn continues(&self, earlier: &Self) -> bool {
         let at_same_revisions = v1::FleetReport {
             revision: earlier.revision(),
             offered: earlier.offered(),
             ..self.to_wire()
         };
-        self.revision() >= earlier.revision()
-            && Self(Arc::new(at_same_revisions)).has_same_content(earlier)
+        let is_steady = (self.is_sound() && earlier.is_sound())
+            || Self(Arc::new(at_same_revisions)).has_same_content(earlier);
+        self.revision() >= earlier.revision() && is_steady
+    }
+
+    /// Whether a hook or a health check has yet to end with its revision.
+    pub(super) fn awaits_check(&self) -> bool {
+        let mut items = self.0.items.iter();
+        items.any(|item| [HOOK_NOT_RUN, HEALTH_UNCHECKED].contains(&(&item.name, &item.result)))
+    }
+
+    fn is_sound(&self) -> bool {
+        let is_trouble = |item: &v1::FleetItem| item.failed || item.name == INCOMPLETE_ITEM;
+        self.state() != v1::FleetState::Rejected
+            && !self.is_overridden()
+            && !self.0.items.iter().any(is_trouble)
     }
 
     pub(super) fn bytes(&self) -> usize {

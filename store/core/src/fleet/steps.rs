@@ -4,7 +4,7 @@
 
 use holdfast_proto::{Timestamp, v1};
 
-/// Earlier reports that differed from the present one only by their revisions, oldest first.
+/// Earlier reports that awaited no check, and that the present one continues, oldest first.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Steps(pub(super) Vec<v1::FleetStep>);
 

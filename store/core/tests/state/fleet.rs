@@ -415,6 +415,35 @@ fn later_revisions_hardly_move_the_time_since_which_a_client_has_had_one() {
 }
 
 #[test]
+fn a_revision_counts_from_the_end_of_its_hook_until_a_failure() {
+    let mut store = Store::new();
+    store.raise_to(6);
+    let mut sequence = 0;
+    let mut send = |revision, result: &str| {
+        (sequence, store.now) = (sequence + 1, store.now + 20_000);
+        let mut next = sample("i1", "a/", revision);
+        next.sequence = sequence;
+        next.items = vec![v1::FleetItem {
+            name: "hook".to_owned(),
+            result: result.to_owned(),
+            failed: result == "failed",
+            ..v1::FleetItem::default()
+        }];
+        store.done(all([next]));
+        let stored = of(&store, "i1", "a/").unwrap();
+        (store.state.clock(), stored.steady_since(5))
+    };
+    send(5, "not run yet");
+    let (loaded_at, since) = send(5, "succeeded");
+    assert_eq!(since, loaded_at);
+    send(6, "not run yet");
+    assert_eq!(send(6, "succeeded").1, loaded_at);
+    send(7, "failed");
+    let (repaired_at, since) = send(8, "succeeded");
+    assert_eq!(since, repaired_at);
+}
+
+#[test]
 fn a_cluster_with_nodes_of_the_last_release_keeps_no_earlier_revisions() {
     let mut store = Store::new();
     store.raise_to(5);
