@@ -50,6 +50,12 @@ require_two_users() {
 
 is_urgent() { [ "${HOLDFAST_NOW-}" = 1 ]; }
 
+# For the `revoke` that cancels a `set` which has refused a user.
+leave_unrelated_user() {
+    echo "$old_user belongs to another service than $user, so its login stays as it is" >&2
+    exit 0
+}
+
 # Usage: require_no_sessions COUNT
 require_no_sessions() {
     if [ "$1" != 0 ]; then

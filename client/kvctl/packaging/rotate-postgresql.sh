@@ -22,30 +22,29 @@ sql() { admin -c "SET client_min_messages = warning; $1" </dev/null; }
 # Prints the name, if there is such a role.
 existing() { sql "SELECT rolname FROM pg_roles WHERE rolname = '$1'"; }
 
-# Prints the role that a user becomes at each login, if any.
-acts_as() {
-    sql "SELECT substr(setting, length('role=') + 1) FROM pg_roles, unnest(rolconfig) AS setting
-         WHERE rolname = '$1' AND setting LIKE 'role=%'"
+# Prints the role that a user becomes at each login, if the user exists. Before the first rotation, the present user is the owner. It
+# keeps its tables when its login ends.
+owner_of() {
+    sql "SELECT coalesce(
+            (SELECT substr(setting, length('role=') + 1) FROM unnest(rolconfig) AS setting WHERE setting LIKE 'role=%'),
+            nullif('$owner', ''), rolname)
+         FROM pg_roles WHERE rolname = '$1'"
 }
 
-# Before the first rotation, the only user that exists is the owner. It keeps its tables when its login ends.
-find_owner() {
+# Sets `owners` to the different owners of the users, with that of --owner.
+find_owners() {
     local new old
-    [ -n "$owner" ] || owner=$(acts_as "$user")
-    [ -n "$owner" ] || owner=$(acts_as "$old_user")
-    [ -z "$owner" ] || return 0
-    new=$(existing "$user")
-    old=$(existing "$old_user")
-    [[ -z $new || -z $old ]] || fail "both $user and $old_user exist; name the role that owns the tables with --owner"
-    owner=$new$old
-    [ -n "$owner" ] || fail "there is no user yet; name the role that owns the tables with --owner"
+    new=$(owner_of "$user")
+    old=$(owner_of "$old_user")
+    mapfile -t owners < <(printf '%s\n' "$owner" "$old" "$new" | sort -u | sed '/^$/d')
 }
 
 # The names come from the store, whose writers must not gain or end the rights of an administrator.
 refuse_superusers() {
     local found
-    found=$(sql "SELECT rolname FROM pg_roles WHERE rolsuper AND rolname IN ('$user', '$old_user', '$owner') LIMIT 1")
-    [ -z "$found" ] || fail "$found is a superuser, which this script does not change; give the service a role of its own"
+    found=$(sql "SELECT named.rolname FROM pg_roles AS named, pg_roles AS super WHERE super.rolsuper
+        AND named.rolname IN ('$user', '$old_user', '$owner') AND pg_has_role(named.oid, super.oid, 'MEMBER') LIMIT 1")
+    [ -z "$found" ] || fail "$found can act as a superuser, which this script does not change; give the service a role of its own"
 }
 
 # psql hashes the password, so the server never sees it. It reads one line, so an earlier password with more stays as it is.
@@ -66,7 +65,12 @@ test_login() {
 
 set_login() {
     local found
-    find_owner
+    refuse_superusers
+    find_owners
+    ((${#owners[@]} > 0)) || fail "there is no user yet; name the role that owns the tables with --owner"
+    ((${#owners[@]} == 1)) ||
+        fail "$old_user and $user would act as different roles (${owners[*]}); choose other --users, or correct --owner"
+    owner=${owners[0]}
     check_names "$owner"
     refuse_superusers
     found=$(existing "$owner")
@@ -74,6 +78,11 @@ set_login() {
     found=$(existing "$user")
     local steps=()
     [ -n "$found" ] || steps+=("CREATE ROLE \"$user\";")
+    found=$(existing "$old_user")
+    # The service may depend on settings such as search_path. Their text is the user's own, so it must not become a statement.
+    [ -z "$found" ] || steps+=("DELETE FROM pg_db_role_setting WHERE setrole = '\"$user\"'::regrole;
+        INSERT INTO pg_db_role_setting (setdatabase, setrole, setconfig)
+        SELECT setdatabase, '\"$user\"'::regrole, setconfig FROM pg_db_role_setting WHERE setrole = '\"$old_user\"'::regrole;")
     # So each user can change the tables that the other has created.
     [ "$user" = "$owner" ] || steps+=("GRANT \"$owner\" TO \"$user\"; ALTER ROLE \"$user\" SET role = \"$owner\";")
     sql "${steps[*]}"
@@ -87,6 +96,8 @@ revoke_login() {
     found=$(existing "$old_user")
     [ -n "$found" ] || return 0
     refuse_superusers
+    find_owners
+    ((${#owners[@]} == 1)) || leave_unrelated_user
     if ! is_urgent; then
         found=$(sql "SELECT count(*) $sessions")
         require_no_sessions "$found"

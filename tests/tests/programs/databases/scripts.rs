@@ -121,6 +121,16 @@ async fn end_a_session_only_after_a_leak(server: &Server, code: Option<i32>) {
     assert!(server.accepts("shop_b", "fourth-secret").await);
 }
 
+/// The user `blog` belongs to another service.
+async fn leave_the_login_of_another_service(server: &Server) {
+    for users @ [old_user, user] in [["blog", "shop_b"], ["shop_b", "blog"]] {
+        let refused = Change::new(server, users, "x").call("set", false).await;
+        refused.fails(1, &["choose other --users"]);
+        Change::new(server, [user, old_user], "x").revoke().await;
+        assert!(server.accepts("shop_b", "fourth-secret").await);
+    }
+}
+
 async fn refuse_one_user_and_the_administrator(server: &Server, administrator: &str) {
     for (users, why) in [
         (["", ""], "--users"),
@@ -149,12 +159,22 @@ async fn both_users_of_postgresql_act_as_one_owner() {
         .request("shop_a", "third-secret", "CREATE TABLE later ()")
         .await
         .success();
+    server
+        .admin("ALTER ROLE shop_a IN DATABASE shop SET search_path = app, public")
+        .await;
     end_a_session_only_after_a_leak(&server, Some(75)).await;
     server
         .request("shop_b", "fourth-secret", "DROP TABLE later")
         .await
         .success();
+    let path = server.request("shop_b", "fourth-secret", "SHOW search_path");
+    assert_eq!(path.await.success().trim(), "app, public");
+    server
+        .admin("CREATE ROLE blog LOGIN; CREATE ROLE alice LOGIN IN ROLE postgres")
+        .await;
+    leave_the_login_of_another_service(&server).await;
     refuse_one_user_and_the_administrator(&server, "postgres").await;
+    refuse_one_user_and_the_administrator(&server, "alice").await;
 
     server
         .admin("REVOKE CONNECT ON DATABASE shop FROM PUBLIC, shop")
@@ -179,6 +199,10 @@ async fn the_next_user_of_mariadb_gets_exactly_the_rights_of_the_present_one() {
         grants.contains("GRANT SELECT ON `shop`.`orders`"),
         "{grants}"
     );
+    server
+        .admin("CREATE USER blog; GRANT ALL ON blog.* TO blog")
+        .await;
+    leave_the_login_of_another_service(&server).await;
     refuse_one_user_and_the_administrator(&server, "root").await;
 
     server.admin("CREATE USER far@'192.0.2.%'").await;
