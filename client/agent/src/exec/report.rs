@@ -135,6 +135,9 @@ impl FleetReporter {
         // Any other command would never use the new values, and so revert a good change.
         if self.on_change == OnChange::Restart {
             report.items = vec![ItemKind::Rollouts.into()];
+            if running.is_on_trial {
+                report.items.push(ItemKind::HealthUnchecked.into());
+            }
         }
         report
     }
@@ -172,6 +175,7 @@ impl Reporting {
         let (state, running) = (self.state.borrow(), self.running.borrow());
         for prefix in &self.source.prefixes {
             let mut report = self.source.report(prefix, &state, &running);
+            report.items.retain(|item| !ItemKind::Health.matches(item));
             report.items.push(health_item(&health));
             self.reporter.tell(report);
         }

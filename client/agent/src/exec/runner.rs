@@ -41,6 +41,8 @@ pub(crate) struct RunningEnvironment {
     pub(crate) environment: Arc<Environment>,
     /// The latest revision at which the variables had the same values.
     pub(crate) revision: u64,
+    /// Whether the variables do not count as working yet.
+    pub(crate) is_on_trial: bool,
 }
 
 /// Why the command was asked to stop.
@@ -90,6 +92,7 @@ impl RunningEnvironment {
     pub(crate) fn new(environment: Arc<Environment>) -> Self {
         Self {
             revision: environment.revision(),
+            is_on_trial: true,
             environment,
         }
     }
@@ -130,7 +133,10 @@ impl CommandRun<'_> {
                     self.kill_at = None;
                 }
                 () = until(self.resume_at) => self.resume(),
-                () = until(self.on_trial_since.map(|since| since + Trial::PASS_TIME)) => self.pass(),
+                () = until(self.on_trial_since.map(|since| since + Trial::PASS_TIME)) => {
+                    self.pass();
+                    running_environment.send_modify(|running| running.is_on_trial = false);
+                }
                 Ok(()) = state.changed() => {
                     let latest = Arc::clone(&state.borrow_and_update().environment);
                     self.handle_change(latest, running_environment);

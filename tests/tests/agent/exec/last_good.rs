@@ -9,7 +9,7 @@ use holdfast_tests::{
     recovery,
 };
 
-use super::{Service, TIMEOUT, exec, greet, one_node, put, text};
+use super::{Service, Standing, TIMEOUT, exec, greet, listed, one_node, put, text};
 use crate::until;
 
 /// Ends at once with the greeting `fatal`.
@@ -125,6 +125,18 @@ async fn a_command_gets_a_password_that_its_database_has_accepted_late() {
     wait::until("the end of the finding", TIMEOUT, has_ended)
         .await
         .unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_command_that_can_still_go_back_has_not_loaded_its_variables() {
+    let (cluster, client) = one_node().await;
+    greet(&client, "hello").await;
+    let _service = Service::start(&cluster, "picky", PICKY, &["--on-change", "restart"]);
+    let first = listed(&client, "n1/picky", |_| true).await;
+    assert_eq!(first.standing(), Standing::Pending);
+    Operator::of(&cluster)
+        .ok("fleet app/greeting --wait 30s")
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
