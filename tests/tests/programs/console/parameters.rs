@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use holdfast_client::{Key, PutOptions, Value};
+use holdfast_tests::recovery;
 use serde_json::json;
 
 use super::{
@@ -28,6 +29,22 @@ async fn a_leased_version_is_not_rolled_back() {
     assert!(!browser.contains("Roll back"));
     browser.open(&format!("parameters-rollback?key=shop/address&to={to}"));
     browser.expect("main", "cannot be rolled back");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: needs Chromium"]
+async fn the_user_of_a_rotated_login_is_not_rolled_back() {
+    let subject = Subject::start(1).await;
+    let (browser, cluster) = (&subject.browser, &subject.cluster);
+    recovery::set_up(&cluster.context_file(), &cluster.folder().join("shares"))
+        .await
+        .unwrap();
+    let to = subject.client.put("db/user", "a").await.unwrap().revision;
+    subject
+        .kvctl("secret rotate db/password --user-key db/user --users a,b --overlap 0s -- true")
+        .await;
+    browser.open(&format!("parameters-rollback?key=db/user&to={to}"));
+    browser.expect("main", "belongs to a rotated login");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

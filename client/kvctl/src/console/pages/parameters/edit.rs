@@ -93,6 +93,12 @@ pub(in crate::console::pages) async fn roll_back(console: &Console, request: &Re
             "{key} has a lease, or had one at revision {to}, so it cannot be rolled back; change it in the program that writes it"
         )));
     }
+    let rotated = console.client.secrets().rotated(&key.to_string()).await?;
+    if rotated.contains_key(&key) {
+        return Err(CommandError::usage(format!(
+            "{key} belongs to a rotated login, so it cannot be rolled back; use `kvctl secret rotate`"
+        )));
+    }
     let mut draft = Draft {
         note: format!("rolled back to revision {to}"),
         revision: now.map_or(0, |entry| entry.modified.get()),
