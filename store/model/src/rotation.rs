@@ -28,6 +28,8 @@ pub struct Rotation {
     pub rotated_at_ms: Option<u64>,
     /// Whether the latest rotation is or was cancelled.
     pub is_cancelled: bool,
+    /// Whether the password of the latest rotation has leaked too, so that an urgent one has to follow.
+    pub has_leaked: bool,
     /// The rotation that runs.
     pub run: Option<Run>,
 }
@@ -41,7 +43,7 @@ pub struct Run {
     pub user: String,
     /// The user whose login ends; empty: there is none.
     pub old_user: String,
-    /// Whether the store had a whole login at the start.
+    /// Whether the store had a password at the start.
     pub had_login: bool,
     /// Whether it has stored a password at the key of the secret.
     pub has_exchanged: bool,

@@ -32,6 +32,8 @@ enum Action {
     GoBack(usize),
     Silence(usize),
     Leave(usize),
+    /// The cluster loses history, but nothing that concerns the login.
+    Doubt,
     Wait(u64),
 }
 
@@ -52,6 +54,7 @@ struct World {
     sent: Vec<Request>,
     services: [Option<Service>; 3],
     was_urgent: bool,
+    is_in_doubt: bool,
     /// Whether the end of the last replaced login may have begun.
     is_ending: bool,
     written_at_ms: u64,
@@ -109,6 +112,21 @@ fn a_command_that_goes_on_starts_no_other_rotation_unless_it_is_urgent() {
 }
 
 #[test]
+fn an_ordinary_command_replaces_a_leaked_password_after_an_urgent_one_was_interrupted() {
+    for steps in 2..12 {
+        let mut world = World::new(true);
+        for (mode, steps) in [(Mode::Ordinary, 3), (Mode::Now, steps)] {
+            world.perform(Action::Start(0, mode));
+            for _ in 0..steps {
+                world.perform(Action::Proceed(0, usize::MAX));
+            }
+        }
+        world.run_to_end(Mode::Ordinary);
+        assert!(world.logins.iter().all(|login| login.1 > 1), "{steps}");
+    }
+}
+
+#[test]
 fn a_rotation_is_due_after_its_interval_and_after_a_loss_of_history() {
     let rotation = Rotation {
         number: 4,
@@ -154,6 +172,7 @@ fn action() -> impl Strategy<Value = Action> {
         2 => service().prop_map(Action::GoBack),
         1 => service().prop_map(Action::Silence),
         1 => service().prop_map(Action::Leave),
+        1 => Just(Action::Doubt),
         8 => (1..2 * OVERLAP_MS).prop_map(Action::Wait),
     ]
 }
@@ -215,6 +234,12 @@ impl World {
                 .iter_mut()
                 .for_each(|it| it.is_silent = true),
             Action::Leave(service) => self.services[service] = None,
+            Action::Doubt => {
+                self.kill(0);
+                self.kill(1);
+                self.sent.clear();
+                self.is_in_doubt = true;
+            }
             Action::Wait(ms) => self.now_ms += ms,
         }
     }
@@ -315,7 +340,7 @@ impl World {
             let runner = self.rotation.run.as_ref().and_then(|run| run.runner);
             let seen = Seen {
                 now_ms: self.now_ms,
-                is_in_doubt: false,
+                is_in_doubt: self.is_in_doubt,
                 written_at_ms: Some(self.written_at_ms),
                 user: Some(&self.stored.last().unwrap().0),
                 has_runner: runner.is_some_and(|lease| self.leases.contains(&lease)),
@@ -357,11 +382,13 @@ impl World {
         match effect {
             Some(Effect::Generate) => {
                 self.passwords += 1;
-                assert_eq!(
-                    self.spare.replace(self.passwords),
-                    None,
+                let replaced = self.spare.replace(self.passwords);
+                assert!(
+                    replaced.is_none() || self.is_in_doubt,
                     "a password was lost"
                 );
+                // The next call may replace the password of the user before.
+                self.is_ending = true;
             }
             Some(Effect::Exchange) => {
                 let next = self.spare.replace(self.stored.last().unwrap().1).unwrap();
@@ -372,6 +399,7 @@ impl World {
             Some(Effect::Destroy) => self.spare = None,
             None => {}
         }
+        self.is_in_doubt = false;
         self.rotation = Rotation::from_json(&rotation.to_json()).unwrap();
     }
 

@@ -182,6 +182,8 @@ async fn nothing_begins_that_could_not_end() {
         .rotate("")
         .await
         .fails(2, &["shop is not among", "--yes"]);
+    admin.ok("delete db/user").await;
+    system.rotate("").await.fails(1, &["db/user names no user"]);
     admin.ok("put db/user a").await;
     admin.ok("put db/user@node:web1 c").await;
     system.rotate("").await.fails(1, &["db/user@node:web1"]);
@@ -234,7 +236,10 @@ async fn a_program_creates_and_rotates_a_password_and_findings_follow_it() {
         .await
         .unwrap();
 
-    system.rotate("--every 30d").await.success();
+    system
+        .rotate("--every 30d --overlap 1h --wait 0s")
+        .await
+        .fails(3, &["overlap"]);
     admin.ok("fleet accept-revert").await;
     wait::until("a doubt", TIMEOUT, || admin.finding("rotation-in-doubt"))
         .await

@@ -54,11 +54,7 @@ impl Change<'_> {
                 Transaction::new()
             }
         };
-        let record = part_key(Part::Record, secret)?;
-        let transaction = transaction
-            .when(Condition::unchanged(&record, self.login.revision))
-            .when(self.unchanged(secret))
-            .then(Operation::put(&record, Value::Json(rotation.to_json())));
+        let transaction = self.with_record(transaction, &rotation)?;
         let reply = self
             .context
             .write(self.write(transaction), self.deadline)
@@ -71,6 +67,19 @@ impl Change<'_> {
             self.context.audit.record_done(act).await;
         }
         Ok(())
+    }
+
+    /// The record also tells the rules that a write belongs to a rotation.
+    fn with_record(
+        &self,
+        transaction: Transaction,
+        rotation: &Rotation,
+    ) -> Result<Transaction, Status> {
+        let record = part_key(Part::Record, self.login.secret)?;
+        Ok(transaction
+            .when(Condition::unchanged(&record, self.login.revision))
+            .when(self.unchanged(self.login.secret))
+            .then(Operation::put(&record, Value::Json(rotation.to_json()))))
     }
 
     /// Fails now if the login could not be stored later.
@@ -89,6 +98,7 @@ impl Change<'_> {
         })?;
         let password = Secret::from(Alphanumeric.sample_string(&mut rand::rng(), PASSWORD_LENGTH));
         let login = self.put_login(rotation, password.clone())?;
+        let login = self.with_record(login, rotation)?;
         self.context.rehearse(&self.write(login)).await?;
 
         let spare = Operation::put_secret(&part_key(Part::Spare, secret)?, password);

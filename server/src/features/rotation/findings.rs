@@ -48,6 +48,10 @@ fn of_login(survey: &Survey<'_>, login: &Login<'_>) -> Option<Finding> {
             ("rotation-waiting", severity, description)
         }
         Some(_) => return None,
+        None if login.rotation.has_leaked => {
+            let description = format!("{secret} has leaked, and its replacement was interrupted");
+            ("rotation-overdue", Severity::Critical, description)
+        }
         None => {
             // A timer needs some time to notice that a rotation is due.
             let patience_ms = login.rotation.every_ms?.min(DAY_MS);

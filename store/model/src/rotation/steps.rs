@@ -5,7 +5,7 @@
 
 use super::{Phase, Rotation, Run};
 use crate::{
-    reader::{Presence, Reader},
+    reader::{Presence, Progress, Reader},
     record::{Violation, require},
 };
 
@@ -134,7 +134,15 @@ pub fn next(stored: &Rotation, request: &Request, seen: &Seen<'_>) -> Result<Ste
     let Some(follows) = request.follows else {
         return first_step(stored, run, request, seen);
     };
+    let is_new_leak = request.mode == Mode::Now && stored.number < follows && !stored.has_leaked;
     match run {
+        Some(_) if is_new_leak => {
+            let leaked = Rotation {
+                has_leaked: true,
+                ..stored.clone()
+            };
+            Ok(Step::Store(leaked, None))
+        }
         Some(run) if stored.number <= follows => advance(stored, run, request, seen),
         None if stored.number < follows || seen.is_in_doubt => {
             begin(stored, follows, request, seen)
@@ -170,11 +178,16 @@ impl Request {
     }
 
     /// The user after the present one.
-    fn next_user(&self, present: Option<&str>) -> Result<String, Violation> {
-        if self.users.is_empty() {
-            require(present.is_some() || self.user_key.is_none(), || {
-                "the key of its user does not exist; store the user first".to_owned()
+    fn next_user(&self, seen: &Seen<'_>) -> Result<String, Violation> {
+        let present = seen.user;
+        // A stored password has a user, whose login would otherwise never end.
+        let needs_user = self.users.is_empty() || seen.written_at_ms.is_some();
+        if let Some(key) = self.user_key.as_ref().filter(|_| needs_user) {
+            require(present.is_some(), || {
+                format!("{key} names no user; correct that key, or store the present user in it")
             })?;
+        }
+        if self.users.is_empty() {
             return Ok(present.unwrap_or_default().to_owned());
         }
         let position = self.users.iter().position(|it| Some(&**it) == present);
@@ -198,6 +211,7 @@ fn first_step(
     let follow = |number| Ok(Step::Answer(Answer::Follow(number)));
     match (request.mode, run) {
         (Mode::Cancel, None) => Err(Violation("no rotation is running".to_owned())),
+        (Mode::Ordinary, _) if stored.has_leaked => follow(stored.number + 1),
         (Mode::Ordinary | Mode::Cancel, Some(_)) => follow(stored.number),
         (Mode::Now, _) => follow(stored.number + 1),
         (Mode::Ordinary, None) => {
@@ -227,14 +241,17 @@ fn begin(
     if let Some(user) = request.unconfirmed_user(seen.user) {
         return Ok(Step::Answer(Answer::Confirm(user.to_owned())));
     }
+    let is_urgent = request.mode == Mode::Now || stored.has_leaked;
+    if !is_urgent && may_hold_next_user(stored, seen) {
+        return Ok(Step::Answer(Answer::AwaitsReaders));
+    }
     let run = Run {
         phase: Phase::Setting,
-        user: request.next_user(seen.user)?,
+        user: request.next_user(seen)?,
         old_user: seen.user.unwrap_or_default().to_owned(),
-        had_login: seen.written_at_ms.is_some()
-            && seen.user.is_some() == request.user_key.is_some(),
+        had_login: seen.written_at_ms.is_some(),
         has_exchanged: false,
-        is_urgent: request.mode == Mode::Now,
+        is_urgent,
         started_at_ms: seen.now_ms,
         runner: None,
     };
@@ -243,10 +260,19 @@ fn begin(
         number,
         every_ms: request.every_ms.or(stored.every_ms),
         is_cancelled: false,
+        has_leaked: false,
         run: Some(run),
         ..stored.clone()
     };
     Ok(Step::Store(rotation, Some(Effect::Generate)))
+}
+
+/// A rotation that was lost with the history may have left readers with the user whose password the next one replaces. A reader
+/// that has rejected the stored login is not awaited, because that login may have ended.
+fn may_hold_next_user(stored: &Rotation, seen: &Seen<'_>) -> bool {
+    let is_behind = |reader: &Reader| reader.is_awaited() && reader.progress != Progress::Rejected;
+    let lost = stored.run.as_ref();
+    lost.is_some_and(|run| run.user != run.old_user) && seen.readers.iter().any(is_behind)
 }
 
 fn advance(
@@ -271,7 +297,7 @@ fn advance(
     if request.mode == Mode::Cancel && !stored.is_cancelled {
         return cancel(stored, run);
     }
-    if request.mode == Mode::Now && !run.is_urgent {
+    if (request.mode == Mode::Now || stored.has_leaked) && !run.is_urgent {
         return Ok(change(stored, run, |run| run.is_urgent = true));
     }
     if run.phase == Phase::Waiting
