@@ -29,8 +29,12 @@ fn options_that_are_named_alone_exist() {
         .values()
         .flat_map(|help| help.options.keys().map(String::as_str))
         .collect();
-    // These pages are about cargo and the benchmarks.
-    let others = ["CONTRIBUTING.md", "docs/reference/performance.md"];
+    // These pages are about cargo, the benchmarks and scripts.
+    let others = [
+        "CONTRIBUTING.md",
+        "docs/reference/performance.md",
+        "docs/reference/rotation-scripts.md",
+    ];
     for page in page::all() {
         if others.iter().any(|other| page.path.ends_with(other)) {
             continue;

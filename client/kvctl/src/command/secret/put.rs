@@ -52,7 +52,7 @@ pub(crate) struct Put {
     kind: Option<ValueKind>,
 
     /// When the secret stops working: a date or time in UTC, or a duration such as 90d. A finding reports it 30 days before
-    #[arg(long, value_name = "WHEN", value_parser = time::parse_future)]
+    #[arg(long, value_name = "WHEN", value_parser = time::parse_future, visible_alias = "ttl")]
     expires: Option<Timestamp>,
 
     /// Propose the secret instead, for someone else to approve with `kvctl change approve`
