@@ -50,6 +50,12 @@ require_two_users() {
 
 is_urgent() { [ "${HOLDFAST_NOW-}" = 1 ]; }
 
+# Usage: have_other_purposes LINES LINES
+# Two users belong to different services if each has a right that the other lacks.
+have_other_purposes() {
+    [[ -n $1 && -n $2 ]] && grep -qvxF -- "$1" <<<"$2" && grep -qvxF -- "$2" <<<"$1"
+}
+
 # For the `revoke` that cancels a `set` which has refused a user.
 leave_unrelated_user() {
     echo "$old_user belongs to another service than $user, so its login stays as it is" >&2

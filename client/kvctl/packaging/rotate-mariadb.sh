@@ -27,20 +27,11 @@ grants() {
 }
 
 # Prints the databases, tables and roles in the rights of a user's open accounts.
-objects() {
+objects_of() {
     local from
     hosts "$1" open | while read -r from; do
         sql "SHOW GRANTS FOR '$1'@'$from'" | sed -nE -e '/^GRANT USAGE ON /d' -e 's/^GRANT (.* ON )?(.*) TO .*/\2/p'
     done
-}
-
-# Sets `are_related`. Two users that can log in and have no rights in common belong to different services.
-compare_users() {
-    local new old
-    new=$(objects "$user")
-    old=$(objects "$old_user")
-    are_related=true
-    [[ -z $new || -z $old ]] || grep -qxF -- "$new" <<<"$old" || are_related=false
 }
 
 # The hash of mysql_native_password. With it, the server never sees the password.
@@ -84,7 +75,7 @@ test_login() {
 
 set_login() {
     local copied own hash from
-    $are_related || fail "$user can log in, and has no rights in common with $old_user; choose other --users"
+    ! have_other_purposes "$objects" "$old_objects" || fail "$user can log in, and has other rights than $old_user; choose other --users"
     copied=$(hosts "$old_user" open)
     if [ -n "$copied" ]; then own=$(hosts "$user" open); else own=$(hosts "$user" all); fi
     [ -n "$copied$own" ] || fail "there is no user whose rights $user could get; create $user, and grant it the rights of the service"
@@ -103,7 +94,7 @@ revoke_login() {
     local all sessions hash from
     all=$(hosts "$old_user" all)
     [ -n "$all" ] || return 0
-    $are_related || leave_unrelated_user
+    ! have_other_purposes "$objects" "$old_objects" || leave_unrelated_user
     if ! is_urgent; then
         sessions=$(sql "SELECT count(*) FROM information_schema.processlist WHERE BINARY user = '$old_user'")
         require_no_sessions "$sessions"
@@ -122,5 +113,6 @@ read_call 'socket host' "$@"
 require_two_users MariaDB
 check_names "$user" "$old_user"
 refuse_special_users
-compare_users
+objects=$(objects_of "$user")
+old_objects=$(objects_of "$old_user")
 "${action}_login"

@@ -39,6 +39,11 @@ rules() {
     done
 }
 
+# Prints the patterns of the keys of a user that is on.
+patterns_of() {
+    rules "$1" | sed -nE '/(^| )on /p' | tr ' ' '\n' | sed -nE 's/^(%[RW]+)?~//p'
+}
+
 # Without this, a restart would bring the old passwords back.
 save() {
     local file
@@ -65,6 +70,7 @@ log_in_as_admin() {
 # A user that is off gets exactly the rules of the present one. A user that is on may be in use, and keeps its own.
 set_login() {
     local own present words word copied=()
+    ! have_other_purposes "$patterns" "$old_patterns" || fail "$user is on, and has other keys than $old_user; choose other --users"
     own=$(rules "$user")
     present=$(rules "$old_user")
     if [[ " $own " != *" on "* && " $present " == *" on "* ]]; then
@@ -84,6 +90,7 @@ set_login() {
 
 revoke_login() {
     local old
+    ! have_other_purposes "$patterns" "$old_patterns" || leave_unrelated_user
     set_user "$user" resetpass
     old=$(rules "$old_user")
     if [[ -n $old && $old_user != "$user" ]]; then
@@ -112,4 +119,6 @@ first_password=${REDISCLI_AUTH:-$(setting requirepass)}
 unset REDISCLI_AUTH
 hash=$(printf %s "$password" | digest sha256)
 log_in_as_admin
+patterns=$(patterns_of "$user")
+old_patterns=$(patterns_of "$old_user")
 "${action}_login"

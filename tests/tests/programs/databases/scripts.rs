@@ -200,7 +200,7 @@ async fn the_next_user_of_mariadb_gets_exactly_the_rights_of_the_present_one() {
         "{grants}"
     );
     server
-        .admin("CREATE USER blog; GRANT ALL ON blog.* TO blog")
+        .admin("CREATE USER blog; GRANT ALL ON blog.* TO blog; GRANT SELECT ON shop.orders TO blog")
         .await;
     leave_the_login_of_another_service(&server).await;
     refuse_one_user_and_the_administrator(&server, "root").await;
@@ -218,6 +218,10 @@ async fn the_next_user_of_mariadb_gets_exactly_the_rights_of_the_present_one() {
 async fn redis_keeps_two_passwords_of_one_user_over_a_restart() {
     let mut server = alternate_between_two_users(&REDIS).await;
     end_a_session_only_after_a_leak(&server, Some(0)).await;
+    server
+        .admin("ACL SETUSER blog on >other ~posts* +get")
+        .await;
+    leave_the_login_of_another_service(&server).await;
 
     Change::new(&server, ["shop_b"; 2], "fifth-secret")
         .set()
