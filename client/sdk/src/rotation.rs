@@ -38,7 +38,7 @@ pub struct RotateOptions {
     pub wait: Duration,
     /// Whether it rotates as usual, after a leak, or back.
     pub mode: Mode,
-    /// Whether a present user that is not among `users` may be ended. Default: no.
+    /// Whether a present user may be ended that is not among `users`, or whose password is not stored. Default: no.
     pub ends_other_user: bool,
     /// A comment for the history. It is also the reason of the reveals.
     pub note: String,
@@ -124,7 +124,8 @@ pub enum RotateError<E> {
     Interrupted,
     /// The present user is not among [`RotateOptions::users`]. Nothing was changed.
     #[error(
-        "the present user {0} is not among the users that take turns; nothing was changed, confirm that its login is to be ended"
+        "the present user {0} is not among the users that take turns, or its password is not stored; nothing was changed, \
+         confirm that its login is to be ended"
     )]
     OtherUser(String),
     /// The cluster has refused a step, or could not be reached.

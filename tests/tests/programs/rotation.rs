@@ -185,6 +185,11 @@ async fn nothing_begins_that_could_not_end() {
     admin.ok("delete db/user").await;
     system.rotate("").await.fails(1, &["db/user names no user"]);
     admin.ok("put db/user a").await;
+    let mistyped = system.command("").replace("db/password", "db/pasword");
+    admin
+        .run(&mistyped)
+        .await
+        .fails(2, &["db/pasword does not exist", "--yes"]);
     admin.ok("put db/user@node:web1 c").await;
     system.rotate("").await.fails(1, &["db/user@node:web1"]);
     admin.ok("delete db/user@node:web1").await;

@@ -22,7 +22,7 @@ pub struct Request {
     pub overlap_ms: u64,
     /// Whether it rotates as usual.
     pub mode: Mode,
-    /// Whether the present user may be ended although it is not among `users`.
+    /// Whether the present user may be ended although it is not among `users`, or the store lacks its password.
     pub ends_other_user: bool,
     /// From [`Answer::Follow`].
     pub follows: Option<u64>,
@@ -195,9 +195,11 @@ impl Request {
         Ok(self.users[next].clone())
     }
 
-    fn unconfirmed_user<'a>(&self, present: Option<&'a str>) -> Option<&'a str> {
-        let is_other = |user: &&str| !self.users.iter().any(|it| it == user);
-        present.filter(|user| !self.users.is_empty() && !self.ends_other_user && is_other(user))
+    /// The present user, if others may have its login: it does not take turns, or its password is not at the key of the secret.
+    fn unconfirmed_user<'a>(&self, seen: &Seen<'a>) -> Option<&'a str> {
+        let user = seen.user.filter(|_| !self.ends_other_user)?;
+        let is_named = self.users.is_empty() || self.users.iter().any(|it| it == user);
+        (!is_named || seen.written_at_ms.is_none()).then_some(user)
     }
 }
 
@@ -238,7 +240,7 @@ fn begin(
     require(request.mode != Mode::Cancel, || {
         "no rotation is running".to_owned()
     })?;
-    if let Some(user) = request.unconfirmed_user(seen.user) {
+    if let Some(user) = request.unconfirmed_user(seen) {
         return Ok(Step::Answer(Answer::Confirm(user.to_owned())));
     }
     let is_urgent = request.mode == Mode::Now || stored.has_leaked;

@@ -65,7 +65,7 @@ pub(crate) struct Rotate {
     #[arg(long)]
     cancel: bool,
 
-    /// End the login of the present user, although it is not among --users
+    /// End the login of the present user, although it is not among --users or KEY does not have its password
     #[arg(long)]
     yes: bool,
 
@@ -95,7 +95,7 @@ impl Rotate {
                 .await
             {
                 Err(RotateError::OtherUser(user)) if !options.ends_other_user => {
-                    confirm(session, &user)?;
+                    confirm(session, &self.concern(&user))?;
                     options.ends_other_user = true;
                 }
                 result => break result.map_err(failure)?,
@@ -114,6 +114,18 @@ impl Rotate {
                 "the old login had already ended, so the rotation was finished instead",
             )),
             _ => Ok(()),
+        }
+    }
+
+    /// Why the end of this user's login needs a confirmation.
+    fn concern(&self, user: &str) -> String {
+        if self.users.is_empty() || self.users.iter().any(|it| it == user) {
+            format!(
+                "{} does not exist, so the password of the present user {user} is elsewhere",
+                self.key
+            )
+        } else {
+            format!("the present user {user} is not among --users")
         }
     }
 
@@ -137,9 +149,9 @@ impl Rotate {
     }
 }
 
-fn confirm(session: &Session, user: &str) -> Result<(), CommandError> {
+fn confirm(session: &Session, concern: &str) -> Result<(), CommandError> {
     let consequence = format!(
-        "the present user {user} is not among --users, and this rotation ends its login, also for all who have it from elsewhere"
+        "{concern}, and this rotation ends its login, also for all who have it from elsewhere"
     );
     let Some(prompt) = session.prompt() else {
         return Err(CommandError::usage(format!(
