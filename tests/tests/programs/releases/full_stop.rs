@@ -22,9 +22,8 @@ async fn three_nodes_of_each_release_continue_their_cluster() {
 async fn a_member_that_is_lost_for_good_stops_no_cluster_of_any_release() {
     for release in Release::all() {
         let mut shell = start(&release, &["n2", "n3"]).await;
-        // Nobody knows what the lost member runs.
-        let own = if release.version() == "0.3.0" { 5 } else { 4 };
-        until_version(&mut shell, own).await;
+        // Nobody knows what the lost member runs, but it can return only with a release that has version 5.
+        until_version(&mut shell, 5).await;
         shell.succeed("kvctl member remove n1 --yes").await;
         until_version(&mut shell, COMMANDS_VERSION).await;
     }
