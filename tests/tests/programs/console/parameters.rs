@@ -41,7 +41,9 @@ async fn the_user_of_a_rotated_login_is_not_rolled_back() {
         .unwrap();
     let to = subject.client.put("db/user", "a").await.unwrap().revision;
     subject
-        .kvctl("secret rotate db/password --user-key db/user --users a,b --overlap 0s -- true")
+        .kvctl(
+            "secret rotate db/password --user-key db/user --users a,b --overlap 0s --yes -- true",
+        )
         .await;
     browser.open(&format!("parameters-rollback?key=db/user&to={to}"));
     browser.expect("main", "belongs to a rotated login");

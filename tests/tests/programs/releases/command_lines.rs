@@ -7,19 +7,25 @@ use super::{shell::Shell, transcript};
 #[tokio::test]
 #[ignore = "ci: slow"]
 async fn command_lines_of_the_previous_release_have_the_same_results() {
-    repeat(Shell::new(None, None), true).await;
+    let differences = repeat(Shell::new(None, None), true).await;
+    assert!(differences.is_empty(), "{}", differences.join("\n"));
 }
 
 #[tokio::test]
 #[ignore = "nightly: builds earlier releases"]
 async fn clients_of_the_previous_release_work_with_these_nodes() {
-    repeat(Shell::new(None, Some(&Release::previous())), false).await;
+    let differences = repeat(Shell::new(None, Some(&Release::previous())), false).await;
+    assert!(differences.is_empty(), "{}", differences.join("\n"));
 }
 
 #[tokio::test]
 #[ignore = "nightly: builds earlier releases"]
 async fn these_clients_work_with_nodes_of_the_previous_release() {
-    repeat(Shell::new(Some(&Release::previous()), None), false).await;
+    let differences = repeat(Shell::new(Some(&Release::previous()), None), false).await;
+    // The nodes keep this rule, so they are upgraded first.
+    let unchecked = "kvctl put billing/db-password@role:test plain > /dev/null";
+    let is_expected = matches!(&differences[..], [only] if only.starts_with(unchecked));
+    assert!(is_expected, "{}", differences.join("\n"));
 }
 
 #[test]
@@ -34,8 +40,8 @@ fn every_line_of_the_script_is_recorded() {
     );
 }
 
-/// An intended change must show only if all programs are new.
-async fn repeat(mut shell: Shell, are_all_new: bool) {
+/// Returns the differences from the record. An intended change must show only if all programs are new.
+async fn repeat(mut shell: Shell, are_all_new: bool) -> Vec<String> {
     let release = Release::previous();
     let mut problems = Vec::new();
     let mut varying = VARYING.to_vec();
@@ -52,7 +58,7 @@ async fn repeat(mut shell: Shell, are_all_new: bool) {
             problems.push(format!("{}\n    has not changed", step.line));
         }
     }
-    assert!(problems.is_empty(), "{release:?}:\n{}", problems.join("\n"));
+    problems
 }
 
 /// Times, random values, positions in the log, and the cluster version.
