@@ -45,16 +45,9 @@ async fn a_destroyed_secret_leaves_the_cache_of_a_running_or_stopped_service() {
             .map(|file| file.unwrap().path());
         let file = files.last().unwrap().with_extension("cache");
         let size = || fs::metadata(&file).unwrap().len();
-        // The writer of a dropped configuration completes its last save.
-        let lock = || fs::File::open(file.with_extension("lock")).unwrap();
-        wait::until_true("the stop", TIMEOUT, || {
-            is_running || lock().try_lock().is_ok()
-        })
-        .await
-        .unwrap();
         let before = size();
         Operator::of(&cluster)
-            .ok("secret destroy app/password --yes")
+            .ok("secret destroy app/password --overrides keep --yes")
             .await;
         match config {
             Some(_running) => wait::until_true("a smaller cache", TIMEOUT, || size() < before)
