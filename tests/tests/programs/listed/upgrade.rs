@@ -16,12 +16,9 @@ async fn nodes_of_both_releases_admit_each_other_with_a_padded_secret() {
     // The new node joins old ones.
     let mut nodes = [previous(&site, 0), previous(&site, 1), site.start(2)];
     until_ready(&site).await;
-    nodes[0].kill();
-    nodes[0] = site.start(0);
-    until_ready(&site).await;
 
-    // An old node joins new ones.
-    let context = site.context(0).await;
+    // An old node joins a mixed cluster. Without an old member, the cluster's version would rise.
+    let context = site.context(2).await;
     let name = site.addresses[1].replace(['.', ':'], "-");
     nodes[1].kill();
     let removal = ["member", "remove", &name, "--yes", "--timeout", "60s"];
@@ -32,9 +29,11 @@ async fn nodes_of_both_releases_admit_each_other_with_a_padded_secret() {
     let status = program::kvctl(&context, &["status"]).await.stdout;
     assert!(!status.contains("another cluster secret"), "{status}");
 
-    nodes[1].kill();
-    nodes[1] = site.start(1);
-    until_ready(&site).await;
+    for node in [0, 1] {
+        nodes[node].kill();
+        nodes[node] = site.start(node);
+        until_ready(&site).await;
+    }
     // Every folder has followed, so the secret itself opens it without the recovery secret.
     fs::write(site.folder.join("cluster"), SECRET).unwrap();
     for node in 0..3 {
