@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use holdfast_model::{
     reader::{Presence, Progress, Reader},
     rotation::{
-        Rotation,
+        Phase, Rotation,
         steps::{self, Answer, Call, Effect, Event, Mode, Request, Seen, Step},
     },
 };
@@ -347,10 +347,7 @@ impl World {
                 readers: &readers,
             };
             match steps::next(&self.rotation, &request, &seen).ok()? {
-                Step::Answer(answer) => {
-                    self.note(&answer, &request);
-                    return Some(answer);
-                }
+                Step::Answer(answer) => return Some(answer),
                 Step::Store(rotation, effect) => self.store(rotation, effect),
             }
         }
@@ -358,16 +355,12 @@ impl World {
         None
     }
 
-    /// Checks the overlap when a caller may begin to end a login that the store has had.
-    fn note(&mut self, answer: &Answer, request: &Request) {
-        let is_live =
-            matches!(request.event, Some(Event::Claim(lease)) if self.leases.contains(&lease));
-        let has_exchanged = self
-            .rotation
-            .run
-            .as_ref()
-            .is_some_and(|run| run.has_exchanged);
-        if matches!(answer, Answer::Run(call) if call.revokes) && is_live && has_exchanged {
+    /// Checks the overlap when a caller gets the permission to end a login that the store has had.
+    fn note(&mut self, next: &Rotation) {
+        let runner = |rotation: &Rotation| rotation.run.as_ref()?.runner;
+        let new_runner = runner(next).filter(|_| runner(next) != runner(&self.rotation));
+        let is_live = new_runner.is_some_and(|lease| self.leases.contains(&lease));
+        if is_live && next.run.as_ref().unwrap().phase == Phase::Waiting {
             let loads = self.services.iter().flatten().map(|it| it.since_ms);
             let settled_at_ms = loads.fold(self.written_at_ms, u64::max);
             assert!(
@@ -379,6 +372,7 @@ impl World {
     }
 
     fn store(&mut self, rotation: Rotation, effect: Option<Effect>) {
+        self.note(&rotation);
         match effect {
             Some(Effect::Generate) => {
                 self.passwords += 1;
@@ -387,7 +381,7 @@ impl World {
                     replaced.is_none() || self.is_in_doubt,
                     "a password was lost"
                 );
-                // The next call may replace the password of the user before.
+                // From now on, a call may end what a lost rotation has left.
                 self.is_ending = true;
             }
             Some(Effect::Exchange) => {
