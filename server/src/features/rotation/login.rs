@@ -69,7 +69,7 @@ impl<'a> Login<'a> {
     /// Those of both keys, while the rotation waits for them.
     pub(super) fn readers(&self, now: Timestamp, may_list: impl Fn(&[u8]) -> bool) -> Vec<Reader> {
         let run = self.rotation.run.as_ref();
-        let waiting = run.filter(|run| run.phase == Phase::Waiting);
+        let waiting = run.filter(|run| run.phase == Phase::Waiting || self.is_in_doubt);
         let (Some(run), Some(entry)) = (waiting, self.state.get(self.secret.as_bytes())) else {
             return Vec::new();
         };

@@ -64,7 +64,7 @@ pub struct Seen<'a> {
     pub user: Option<&'a str>,
     /// Whether the lease of [`Run::runner`] exists.
     pub has_runner: bool,
-    /// The readers of the stored login, with their progress towards it. Needed only in [`Phase::Waiting`].
+    /// The readers of the stored login, with their progress towards it. Needed only in [`Phase::Waiting`], or in doubt.
     pub readers: &'a [Reader],
 }
 
@@ -244,7 +244,7 @@ fn begin(
         return Ok(Step::Answer(Answer::Confirm(user.to_owned())));
     }
     let is_urgent = request.mode == Mode::Now || stored.has_leaked;
-    if !is_urgent && may_hold_next_user(stored, seen) {
+    if !is_urgent && may_hold_older_login(stored, seen) {
         return Ok(Step::Answer(Answer::AwaitsReaders));
     }
     let run = Run {
@@ -269,12 +269,11 @@ fn begin(
     Ok(Step::Store(rotation, Some(Effect::Generate)))
 }
 
-/// A rotation that was lost with the history may have left readers with the user whose password the next one replaces. A reader
+/// A rotation that was lost with the history may have left readers with a login that the next one would end unawares. A reader
 /// that has rejected the stored login is not awaited, because that login may have ended.
-fn may_hold_next_user(stored: &Rotation, seen: &Seen<'_>) -> bool {
+fn may_hold_older_login(stored: &Rotation, seen: &Seen<'_>) -> bool {
     let is_behind = |reader: &Reader| reader.is_awaited() && reader.progress != Progress::Rejected;
-    let lost = stored.run.as_ref();
-    lost.is_some_and(|run| run.user != run.old_user) && seen.readers.iter().any(is_behind)
+    stored.run.is_some() && seen.readers.iter().any(is_behind)
 }
 
 fn advance(
