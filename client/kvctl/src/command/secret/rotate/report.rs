@@ -59,19 +59,14 @@ fn show_evidence(output: &Output, readers: &[Reader]) {
     if readers.is_empty() {
         output.notice("no reader reports on this key, so only the overlap and the program have protected its users");
     }
-    let is_present = |it: &Reader| it.presence != Presence::Revoked;
-    let groups: [(&str, &dyn Fn(&Reader) -> bool); 4] = [
-        ("loaded it and passed a health check", &|it| {
-            is_present(it) && it.progress == Progress::Healthy
-        }),
-        ("loaded it, without a health check", &|it| {
-            is_present(it) && it.progress == Progress::Loaded
-        }),
-        ("did not have it yet", &Reader::is_awaited),
-        ("revoked, and not waited for", &|it| !is_present(it)),
-    ];
-    for (label, is_member) in groups {
-        let mut members = readers.iter().filter(|it| is_member(it)).peekable();
+    let label_of = |reader: &Reader| match (reader.presence, reader.progress) {
+        (Presence::Revoked, _) => REVOKED,
+        (_, Progress::Healthy) => HEALTHY,
+        (_, Progress::Loaded) => LOADED,
+        _ => AWAITED,
+    };
+    for label in [HEALTHY, LOADED, AWAITED, REVOKED] {
+        let mut members = readers.iter().filter(|it| label_of(it) == label).peekable();
         if members.peek().is_some() {
             output.info(format_args!("{label}: {}", names(members, |_| "")));
         }
@@ -130,3 +125,7 @@ fn in_seconds(time: Duration) -> Duration {
 }
 
 const MAX_NAMED: usize = 20;
+const HEALTHY: &str = "loaded it and passed a health check";
+const LOADED: &str = "loaded it, without a health check";
+const AWAITED: &str = "did not have it yet";
+const REVOKED: &str = "revoked, and not waited for";
