@@ -262,23 +262,10 @@ impl fmt::Debug for CertificateChain {
 
 impl CertificateInfo {
     fn of(der: &[u8], parsed: &X509Certificate<'_>) -> Self {
-        let names = parsed.subject_alternative_name().ok().flatten();
-        let names = names
-            .into_iter()
-            .flat_map(|names| &names.value.general_names);
-        let names = names.filter_map(|name| match name {
-            GeneralName::DNSName(name) => Some((*name).to_owned()),
-            GeneralName::IPAddress(bytes) => match bytes.len() {
-                4 => <[u8; 4]>::try_from(*bytes).ok().map(IpAddr::from),
-                _ => <[u8; 16]>::try_from(*bytes).ok().map(IpAddr::from),
-            }
-            .map(|address| address.to_string()),
-            _ => None,
-        });
         Self {
             subject: subject(parsed),
             issuer: parsed.issuer().to_string(),
-            names: names.collect(),
+            names: host_names(parsed),
             not_before: time(parsed.validity().not_before.timestamp()),
             not_after: time(parsed.validity().not_after.timestamp()),
             serial: hex::encode(parsed.raw_serial()),
@@ -316,9 +303,30 @@ pub(crate) fn subject(parsed: &X509Certificate<'_>) -> String {
     if !whole.is_empty() {
         return whole;
     }
+    if let Some(first) = host_names(parsed).into_iter().next() {
+        return first;
+    }
     let names = parsed.subject_alternative_name().ok().flatten();
     let first = names.and_then(|names| names.value.general_names.first());
     first.map_or_else(|| "an unnamed subject".to_owned(), ToString::to_string)
+}
+
+/// The DNS names and IP addresses among the alternative names.
+fn host_names(parsed: &X509Certificate<'_>) -> Vec<String> {
+    let names = parsed.subject_alternative_name().ok().flatten();
+    let names = names
+        .into_iter()
+        .flat_map(|names| &names.value.general_names);
+    let names = names.filter_map(|name| match name {
+        GeneralName::DNSName(name) => Some((*name).to_owned()),
+        GeneralName::IPAddress(bytes) => match bytes.len() {
+            4 => <[u8; 4]>::try_from(*bytes).ok().map(IpAddr::from),
+            _ => <[u8; 16]>::try_from(*bytes).ok().map(IpAddr::from),
+        }
+        .map(|address| address.to_string()),
+        _ => None,
+    });
+    names.collect()
 }
 
 fn weakness(parsed: &X509Certificate<'_>) -> Option<String> {

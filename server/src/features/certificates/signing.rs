@@ -8,8 +8,8 @@ use std::time::{Duration, SystemTime};
 use holdfast_model::certificate::KeyAlgorithm;
 use holdfast_pki::{CertificateChain, KeyedCertificate, PrivateKey, RevocationList, Revoked};
 use rcgen::{
-    CertificateParams, CertificateRevocationListParams, Issuer, KeyIdMethod, KeyPair,
-    RevokedCertParams, RsaKeySize, SerialNumber, SigningKey as _,
+    CertificateParams, CertificateRevocationListParams, DistinguishedName, Issuer, KeyIdMethod,
+    KeyPair, RevokedCertParams, RsaKeySize, SerialNumber, SigningKey as _,
 };
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use x509_cert::der::{Any, Decode as _, Encode as _, asn1::BitString};
@@ -71,7 +71,7 @@ pub(crate) fn sign(
         .map_err(authority::signing)?;
     let names = [
         (3, &signer.name[..]),
-        (5, &subject.distinguished_name(Some(cluster))?),
+        (5, &subject.of_certificate(cluster)?),
     ];
     with_names(draft.der(), &names, &signer.key).map(Into::into)
 }
@@ -83,14 +83,15 @@ pub(crate) fn signing_request(
 ) -> Result<String, AuthorityError> {
     let (mut parameters, key) = (CertificateParams::default(), pair(key)?);
     subject.describe(&mut parameters)?;
+    let name = subject.of_request()?;
+    if name == subject::EMPTY_NAME {
+        // This makes rcgen mark the alternative names as critical (RFC 5280, 4.2.1.6).
+        parameters.distinguished_name = DistinguishedName::new();
+    }
     let draft = parameters
         .serialize_request(&key)
         .map_err(authority::signing)?;
-    let request = with_names(
-        draft.der(),
-        &[(1, &subject.distinguished_name(None)?)],
-        &key,
-    )?;
+    let request = with_names(draft.der(), &[(1, &name)], &key)?;
     Ok(holdfast_pki::pem("CERTIFICATE REQUEST", &request))
 }
 

@@ -111,7 +111,7 @@ async fn requests_have_the_subject_usages_and_key_that_a_ca_expects() {
         subject.openssl("req -verify -noout -text -nameopt RFC2253 -in shown.csr")
     };
     let long = "a".repeat(62);
-    let cases: [(&str, &[&str]); 5] = [
+    let cases: [(&str, &[&str]); 7] = [
         (
             "request web --dns shop.example --algorithm rsa2048 --subject OU=Web,~OU=IT,~O=Shop\\,~Inc.,~S=Bayern,~C=DE",
             &[
@@ -133,6 +133,14 @@ async fn requests_have_the_subject_usages_and_key_that_a_ca_expects() {
         (
             &format!("request long --dns {long}.example --dns short.example"),
             &["Subject: CN=short.example"],
+        ),
+        (
+            "request address --ip 192.0.2.7 --ip 2001:db8::7",
+            &["Subject: \n", "Alternative Name: critical"],
+        ),
+        (
+            "request address --subject O=Shop",
+            &["Subject: O=Shop\n", "Alternative Name: \n"],
         ),
         (
             "request service-ca --subject CN=Issuing~CA",
@@ -173,6 +181,12 @@ async fn requests_have_the_subject_usages_and_key_that_a_ca_expects() {
         .await;
     subject.save("certificate export shop", "shop.pem").await;
     subject.openssl("verify -purpose sslserver -CAfile root.crt -untrusted shop.pem shop.pem");
+
+    shown("certificate request bare --ip 192.0.2.7").await;
+    subject.answer("shown");
+    subject.ok("certificate import bare --file shown.crt").await;
+    let bare = subject.show("bare").await;
+    assert_eq!(bare["certificate"]["subject"], "192.0.2.7");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,5 +1,7 @@
 //! The names and usages in a certificate or a signing request.
 
+use std::net::IpAddr;
+
 use holdfast_model::certificate::{
     CertificateName, CertificatePurpose as Purpose, CertificateSettings, KeyAlgorithm,
 };
@@ -60,10 +62,21 @@ impl Subject<'_> {
         Ok(())
     }
 
-    /// The subject, DER. `organisation` is used if no subject was given.
-    pub(super) fn distinguished_name(
+    /// The subject of a certificate of the service CA, DER.
+    pub(super) fn of_certificate(&self, cluster: &str) -> Result<Vec<u8>, AuthorityError> {
+        self.distinguished_name(Some(cluster), |_| true)
+    }
+
+    /// The subject of a signing request, DER, which may be [`EMPTY_NAME`]. Let's Encrypt refuses an address as a common name.
+    pub(super) fn of_request(&self) -> Result<Vec<u8>, AuthorityError> {
+        self.distinguished_name(None, |name| name.parse::<IpAddr>().is_err())
+    }
+
+    /// `organisation` is used if no subject was given.
+    fn distinguished_name(
         &self,
         organisation: Option<&str>,
+        may_be_common_name: fn(&str) -> bool,
     ) -> Result<Vec<u8>, AuthorityError> {
         let mut fields = fields(&self.template.profile.subject)?;
         let text = |oid, value: &str| {
@@ -81,7 +94,7 @@ impl Subject<'_> {
             names => names
                 .iter()
                 .map(String::as_str)
-                .find(|name| name.len() <= 64),
+                .find(|name| name.len() <= 64 && may_be_common_name(name)),
         };
         if let Some(common) = common.filter(|_| fields.iter().all(|field| field.oid != COMMON_NAME))
         {
@@ -164,6 +177,8 @@ fn alternative_name(name: &str) -> Result<SanType, AuthorityError> {
         .map_err(|_| unusable())
 }
 
+/// A distinguished name without fields, DER.
+pub(super) const EMPTY_NAME: [u8; 2] = [0x30, 0];
 const COMMON_NAME: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.4.3");
 const COUNTRY: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.4.6");
 const ORGANISATION: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.4.10");
