@@ -1,11 +1,13 @@
 //! A certificate as a group of keys below `certificates/NAME/`.
 
+mod answer;
 mod name;
 mod settings;
 
 use holdfast_proto::Key;
 
 pub use self::{
+    answer::IssuerAnswer,
     name::{CertificateName, CertificatePart},
     settings::{
         CertificateProfile, CertificatePurpose, CertificateSettings, CertificateSource,

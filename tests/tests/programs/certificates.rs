@@ -2,6 +2,7 @@
 
 mod access;
 mod acme;
+mod answers;
 mod authority;
 mod differential;
 mod dotnet;

@@ -82,13 +82,14 @@ impl Commands {
         let group = ProcessGroup::spawn(&mut command).map_err(not_started)?;
         let limit = Duration::from_secs(timeout_seconds);
         let finished = group.finish(input.as_bytes(), limit).await;
+        // The program is often only `env` or `sh`, so these messages leave it out.
         let output = finished.map_err(|error| match error {
             RunError::Failed(status) => format!(
-                "{program} of the {noun} {name} failed ({status}); its messages are in the log of the node"
+                "the {noun} {name} failed ({status}); its messages are in the log of the node"
             ),
-            RunError::Io(error) => format!("{program} of the {noun} {name} failed: {error}"),
+            RunError::Io(error) => format!("the {noun} {name} failed: {error}"),
             RunError::TimedOut => {
-                format!("{program} of the {noun} {name} did not end within {timeout_seconds} s")
+                format!("the {noun} {name} did not end within {timeout_seconds} s")
             }
         });
         output.map_err(CommandError)

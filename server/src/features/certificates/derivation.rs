@@ -60,7 +60,7 @@ impl Derivation for Certificates {
             return;
         }
         let broken = rules::broken_finding(work, name);
-        let not_renewed = findings::not_renewed(state, name, is_revoked(name, work));
+        let not_renewed = findings::not_renewed(name, is_revoked(name, work), work);
         for finding in broken.into_iter().chain(not_renewed) {
             work.report(finding);
         }

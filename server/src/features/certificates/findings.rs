@@ -17,31 +17,54 @@ use holdfast_model::{
 };
 use holdfast_pki::CertificateChain;
 
-use super::{activation, approval, renewal::Renewal, stored};
+use super::{
+    activation, approval,
+    renewal::Renewal,
+    stored,
+    wait::{Cause, Wait},
+};
 
 pub(super) fn not_renewed(
-    state: &State,
     name: &CertificateName,
     is_revoked: bool,
+    work: &mut Work<'_>,
 ) -> Option<Finding> {
-    let (why, command) = match stored::text(state, &name.key(CertificatePart::Problem)) {
-        _ if is_revoked => (
-            "the version in use is revoked".to_owned(),
-            format!("kvctl certificate issue {name} --dns HOST"),
-        ),
-        _ if let Some(command) = lacking_approval(state, name) => (
-            "its settings were changed since it was issued, as by a rollback of its keys, or the service CA was destroyed".to_owned(),
-            command,
-        ),
-        why => (why?, format!("kvctl certificate renew {name}")),
+    let state = work.state;
+    let failed = |why: &str, command: String| {
+        let description = format!("the certificate {name} could not be renewed: {why}");
+        (Severity::Warning, description, command)
     };
-    let finding = Finding::new(
-        NOT_RENEWED,
-        Severity::Warning,
-        name.as_str(),
-        format!("the certificate {name} could not be renewed: {why}"),
-        command,
-    );
+    let renew = format!("kvctl certificate renew {name}");
+    let (severity, description, command) = if is_revoked {
+        let issue = format!("kvctl certificate issue {name} --dns HOST");
+        failed("the version in use is revoked", issue)
+    } else if let Some(command) = lacking_approval(state, name) {
+        failed(NOT_APPROVED, command)
+    } else {
+        let why = stored::text(state, &name.key(CertificatePart::Problem))?;
+        match Wait::of(state, name).filter(|wait| !work.has_come(wait.end)) {
+            None => failed(&why, renew),
+            Some(Wait {
+                cause: Cause::Refusals(_),
+                end,
+            }) => {
+                let end = end.to_short_text();
+                failed(
+                    &format!("the next attempt is at {end} UTC, because {why}"),
+                    renew,
+                )
+            }
+            Some(Wait {
+                cause: Cause::ValidFrom(_),
+                ..
+            }) => (
+                Severity::Notice,
+                format!("the certificate {name} is not renewed yet: {why}"),
+                format!("kvctl certificate show {name}"),
+            ),
+        }
+    };
+    let finding = Finding::new(NOT_RENEWED, severity, name.as_str(), description, command);
     Some(finding.visible_to(Visibility::Prefix(name.prefix().into())))
 }
 
@@ -138,3 +161,5 @@ pub(super) fn next_ca(state: &State, name: &CertificateName) -> Option<Finding> 
     );
     Some(finding.visible_to(Visibility::Prefix(name.prefix().into())))
 }
+
+const NOT_APPROVED: &str = "its settings were changed since it was issued, as by a rollback of its keys, or the service CA was destroyed";

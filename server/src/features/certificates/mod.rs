@@ -15,6 +15,7 @@
 //! | [`change`] | writes plaintext and secrets in one revision |
 //! | [`rules`] | what every write must leave of a certificate |
 //! | [`renewal`], [`steps`] | when a certificate is due, and for which step |
+//! | [`wait`] | how long a request waits after an answer that was refused or is not valid yet |
 //! | [`derivation`] | finds the steps and the findings as certificates change |
 //! | [`signing`] | the service CA |
 //! | [`api`], [`task`], [`findings`] | requests of clients, the loop that renews, what needs attention |
@@ -34,6 +35,7 @@ pub(crate) mod signing;
 mod steps;
 pub(crate) mod stored;
 pub(crate) mod task;
+mod wait;
 
 use std::sync::Arc;
 

@@ -1,5 +1,6 @@
 //! Plans a change of a certificate from one state. This file stores a new version, wherever it comes from.
 
+mod answer;
 mod authority;
 mod earlier;
 mod import;
@@ -18,7 +19,7 @@ use holdfast_proto::{Key, Value};
 use holdfast_seal::SecretBytes;
 use tonic::Status;
 
-pub(crate) use self::earlier::Selection;
+pub(crate) use self::{answer::Verdict, earlier::Selection};
 use holdfast_kernel::{
     context::NodeContext,
     keyring::Keys,
@@ -118,6 +119,7 @@ impl Planner<'_> {
             change.delete(self.state, name.key(Part::RequestKey));
         }
         change.delete(self.state, name.key(Part::KeyUri));
+        change.delete(self.state, name.key(Part::IssuerAnswer));
         change.delete(self.state, name.key(Part::Problem));
         Ok(change)
     }

@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use holdfast_kernel::derived::Work;
+use holdfast_kernel::{context::clocks::system_time, derived::Work};
 use holdfast_model::certificate::{
     CertificateName, CertificatePart as Part, CertificateSettings, service_ca,
 };
@@ -13,6 +13,7 @@ use super::{
     activation,
     renewal::{self, Renewal},
     stored,
+    wait::Wait,
 };
 use crate::features::lost_keys::superseded;
 
@@ -22,7 +23,7 @@ pub(super) enum Step {
     Redate,
     /// Issue the next certificate, or create the next signing request.
     Renew,
-    /// Let an issuer answer the signing request.
+    /// Let an issuer answer the signing request, or use the answer that was kept.
     Sign,
     /// Use the next version.
     Activate,
@@ -86,7 +87,8 @@ fn next(
         return Some((Step::Activate, activation::due_from(name, work)?));
     }
     if settings.issuer.is_some() && has(name.key(Part::Request)) {
-        return Some((Step::Sign, AT_ONCE));
+        let since = Wait::of(state, name).map_or(AT_ONCE, |wait| system_time(wait.end.as_millis()));
+        return Some((Step::Sign, since));
     }
     let (_, Renewal::Planned { due, .. }) = in_use? else {
         return None;

@@ -8,7 +8,7 @@ use holdfast_kernel::{
     status::invalid,
 };
 use holdfast_model::certificate::{
-    self, CertificateName, CertificatePart, CertificatePurpose, CertificateSettings,
+    self, CertificateName, CertificatePart, CertificatePurpose, CertificateSettings, IssuerAnswer,
 };
 use holdfast_pki::{
     CertificateChain, CertificateError, CertificateFile, PrivateKey, RevocationList,
@@ -22,6 +22,18 @@ use tonic::Status;
 pub(crate) fn settings(state: &State, name: &CertificateName) -> Option<CertificateSettings> {
     let json = text(state, &name.key(CertificatePart::Settings))?;
     CertificateSettings::from_json(&json).ok()
+}
+
+/// What the issuer has answered to the pending signing request. A new request or other settings make the record void.
+pub(crate) fn issuer_answer(state: &State, name: &CertificateName) -> Option<IssuerAnswer> {
+    let written = |part| revision(state, &name.key(part));
+    let requested = written(CertificatePart::Request);
+    let changed = requested.max(written(CertificatePart::Settings));
+    if requested == 0 || written(CertificatePart::IssuerAnswer) <= changed {
+        return None;
+    }
+    let json = text(state, &name.key(CertificatePart::IssuerAnswer))?;
+    IssuerAnswer::from_json(&json).ok()
 }
 
 pub(crate) fn is_for_encryption(state: &State, name: &CertificateName) -> bool {

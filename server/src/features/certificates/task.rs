@@ -4,6 +4,9 @@
 //! planned. A new leader therefore continues with the same signing request, and no certificate is replaced twice. The
 //! steps of different certificates run independently. The leader also destroys the [copies] of destroyed keys.
 
+mod order;
+mod writes;
+
 use std::{
     collections::{BTreeSet, HashMap, HashSet},
     pin::pin,
@@ -13,20 +16,16 @@ use std::{
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use holdfast_core::{State, TimeJump};
-use holdfast_kernel::{
-    admission::Actor, context::NodeContext, derived::Duties, dir::commands::Commands,
-};
-use holdfast_model::certificate::{CertificateName, CertificatePart as Part, service_ca};
-use holdfast_proto::{Backoff, Value};
+use holdfast_kernel::{context::NodeContext, derived::Duties, dir::commands::Commands};
+use holdfast_model::certificate::{CertificateName, service_ca};
+use holdfast_proto::Backoff;
 use tonic::Status;
 
 use crate::features::certificates::{
-    approval,
-    change::{Change, Origin},
+    change::Change,
     copies::{self, Destruction},
-    plan,
+    plan::{self, Planner},
     steps::{Due, Step},
-    stored,
 };
 
 /// Runs until the node stops.
@@ -150,82 +149,33 @@ async fn attempt(
     name: CertificateName,
     step: Step,
 ) -> (CertificateName, bool) {
-    let Err(why) = take(context, issuers, &name, &step).await else {
+    let taken = match step {
+        Step::Sign => order::sign(context, issuers, &name).await,
+        Step::Renew => write(context, &name, |it, name| it.renew_in_time(name).map(Some)).await,
+        Step::Activate => write(context, &name, |it, name| it.activate(name)).await,
+        Step::Redate => write(context, &name, |it, _| it.sign_ca_again()).await,
+    };
+    let Err(why) = taken else {
         tracing::info!(certificate = %name, ?step, "took a step of a renewal");
         return (name, true);
     };
-    tracing::warn!(certificate = %name, %why, "could not renew a certificate");
-    report(context, &name, why).await;
+    writes::report(context, context.replica.store().view(), &name, why).await;
     (name, false)
 }
 
-async fn take(
-    context: &Arc<NodeContext>,
-    issuers: &Commands,
-    name: &CertificateName,
-    step: &Step,
-) -> Result<(), String> {
-    let answer = match step {
-        Step::Renew | Step::Activate | Step::Redate => None,
-        Step::Sign => {
-            let pending = context.read(|state| approval::pending_request(state, name));
-            match pending.map_err(said)? {
-                Some((issuer, request)) => {
-                    let variable = ("HOLDFAST_CERTIFICATE", name.as_str());
-                    let answer = issuers.run(&issuer, variable, &request).await;
-                    Some(answer.map_err(|error| error.to_string())?)
-                }
-                None => return Ok(()),
-            }
-        }
-    };
-    let (certificate, step) = (name.clone(), *step);
-    let change = plan::plan(context, move |planner| match (step, answer) {
-        (Step::Activate, _) => planner.activate(&certificate),
-        (Step::Redate, _) => planner.sign_ca_again(),
-        (_, Some(answer)) => planner.import_answer(&certificate, &answer).map(Some),
-        (_, None) => planner.renew_in_time(&certificate).map(Some),
-    });
-    match change.await.map_err(said)? {
-        Some(change) => {
-            for warning in &change.warnings {
-                tracing::warn!(certificate = %name, warning, "a renewed certificate differs from the previous one");
-            }
-            commit(context, &change, "renewed").await.map_err(said)
-        }
-        None => Ok(()),
-    }
-}
-
-/// Stores why a renewal failed, for `kvctl status` and `kvctl certificate show`.
-async fn report(context: &Arc<NodeContext>, name: &CertificateName, why: String) {
-    let key = name.key(Part::Problem);
-    let change = {
-        let state = context.replica.store().view();
-        let is_deleted = state.get(name.key(Part::Settings).as_bytes()).is_none();
-        if is_deleted || stored::text(&state, &key).as_ref() == Some(&why) {
-            return;
-        }
-        let mut change = Change::new(&state, name);
-        change.put(key, Value::Text(why));
-        change
-    };
-    if let Err(status) = commit(context, &change, "could not be renewed").await {
-        tracing::debug!(%status, "could not store why a renewal failed");
-    }
-}
-
 /// If someone else has changed the certificate, nothing is written and nothing is left to do.
-async fn commit(context: &Arc<NodeContext>, change: &Change, note: &str) -> Result<(), Status> {
-    let origin = Origin {
-        request: None,
-        actor: Actor::Node(context.author()),
-        note: note.to_owned(),
-    };
-    change
-        .commit(context, &origin, Instant::now() + TIMEOUT)
-        .await
-        .map(drop)
+async fn write(
+    context: &Arc<NodeContext>,
+    name: &CertificateName,
+    plan: fn(&Planner<'_>, &CertificateName) -> Result<Option<Change>, Status>,
+) -> Result<(), String> {
+    let certificate = name.clone();
+    let change = plan::plan(context, move |planner| plan(planner, &certificate));
+    if let Some(change) = change.await.map_err(said)? {
+        let written = writes::commit(context, name, &change, writes::RENEWED).await;
+        written.map_err(said)?;
+    }
+    Ok(())
 }
 
 fn said(status: Status) -> String {
@@ -235,4 +185,5 @@ fn said(status: Status) -> String {
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const COPIES_INTERVAL: Duration = Duration::from_secs(5);
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// For steps that have cost no certificate. After an answer of an issuer, a stored [wait](super::wait) applies instead.
 const BACKOFF: Backoff = Backoff::from_millis(5_000, 3_600_000);

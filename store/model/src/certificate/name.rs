@@ -25,6 +25,8 @@ pub enum CertificatePart {
     Request,
     /// The private key of the request: a secret.
     RequestKey,
+    /// What an issuer has answered to the request, while the cluster waits because of that answer.
+    IssuerAnswer,
     /// The reason why the last renewal failed.
     Problem,
     /// The revocation lists of a CA and of those before it, PEM. Its key begins with that of the certificate, so the
@@ -33,13 +35,14 @@ pub enum CertificatePart {
 }
 
 impl CertificatePart {
-    pub(super) const ALL: [Self; 8] = [
+    pub(super) const ALL: [Self; 9] = [
         Self::Certificate,
         Self::Key,
         Self::KeyUri,
         Self::Settings,
         Self::Request,
         Self::RequestKey,
+        Self::IssuerAnswer,
         Self::Problem,
         Self::Revocations,
     ];
@@ -52,6 +55,7 @@ impl CertificatePart {
             Self::Settings => "settings",
             Self::Request => "request",
             Self::RequestKey => "request-key",
+            Self::IssuerAnswer => "issuer-answer",
             Self::Problem => "problem",
             Self::Revocations => "certificate-revocations",
         }

@@ -189,33 +189,3 @@ async fn pkcs12_is_read_in_ber_and_written_for_old_windows() {
         "{said}"
     );
 }
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: needs openssl"]
-async fn an_issuers_answer_with_wrong_usages_is_not_used() {
-    let subject = Subject::start(1).await;
-    subject.create("root", "/CN=Root", "root", 999, CA);
-    subject.write(
-        "mail",
-        "extendedKeyUsage=emailProtection\nsubjectAltName=DNS:shop.example",
-    );
-    let sign = format!(
-        "cd {} && openssl x509 -req -CA root.crt -CAkey root.key -extfile mail",
-        subject.files.display()
-    );
-    let issuers = format!("[wrong]\nexec = ['sh', '-c', '{sign}']\n");
-    std::fs::write(
-        subject.cluster.dir(0).join("certificate-issuers.toml"),
-        issuers,
-    )
-    .unwrap();
-    subject
-        .ok("certificate request web --dns shop.example --issuer wrong")
-        .await;
-    assert!(
-        subject
-            .finding("certificate-not-renewed", "web")
-            .await
-            .contains("do not allow TLS servers")
-    );
-}

@@ -104,9 +104,10 @@ async fn command_of_the_nodes_obtains_and_renews_certificates() {
     let failed = shown("a reported problem", |shown| !shown["problem"].is_null())
         .await
         .unwrap();
+    let problem = failed["problem"].as_str().unwrap();
     assert!(
-        failed["problem"].as_str().unwrap().contains("corporate"),
-        "{failed}"
+        problem.starts_with("the issuer corporate failed"),
+        "{problem}"
     );
     let status = kvctl_json(context, &["status"]).await;
     assert!(
@@ -230,7 +231,7 @@ async fn deleted_certificate_does_not_return_with_a_late_answer() {
     wait::until_true("the answer", TIMEOUT, || {
         fs::read_to_string(&log)
             .unwrap()
-            .contains("could not renew a certificate")
+            .contains("dropped the answer to an earlier signing request")
     })
     .await
     .unwrap();
@@ -238,4 +239,19 @@ async fn deleted_certificate_does_not_return_with_a_late_answer() {
     kvctl(&subject.context, &put).await.success();
     let left = kvctl_json(&subject.context, &["list", "certificates/shop/"]).await;
     assert_eq!(left["count"], 0, "{left}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_issuer_that_prints_nothing_has_not_answered() {
+    let subject = Subject::start(1).await;
+    let file = subject.cluster.dir(0).join("certificate-issuers.toml");
+    fs::write(file, "[mute]\nexec = ['sh', '-c', 'cat >/dev/null']\n").unwrap();
+    subject
+        .ok("certificate request shop --dns shop.example --issuer mute")
+        .await;
+    let finding = subject.finding("certificate-not-renewed", "shop").await;
+    assert!(
+        finding.contains("has printed nothing") && !finding.contains("next attempt"),
+        "{finding}"
+    );
 }

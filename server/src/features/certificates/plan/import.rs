@@ -109,34 +109,6 @@ impl Planner<'_> {
         Ok(json.and_then(|json| CertificateSettings::from_json(&json).ok()))
     }
 
-    /// Stores what an issuer's command has printed. It must end the request, or the command would run again and again.
-    pub(crate) fn import_answer(
-        &self,
-        name: &CertificateName,
-        answer: &[u8],
-    ) -> Result<Change, Status> {
-        let key = self
-            .request_key(name)?
-            .ok_or_else(|| invalid("the request was cancelled"))?;
-        let file = CertificateFile::read(answer, None).map_err(invalid)?;
-        let chain =
-            CertificateChain::new(file.certificates, Some(key.public_key())).map_err(invalid)?;
-        chain.check(self.now).map_err(invalid)?;
-        // Nobody would read a warning. Only the main usage counts, because public CAs no longer allow TLS clients.
-        let (present, has) = (stored::chain(self.state, name), Usage::of(&chain));
-        let purpose = stored::settings(self.state, name).map(|it| it.purpose);
-        let wanted = wanted(purpose.unwrap_or_default());
-        let has_any = wanted.iter().any(|usage| has.contains(usage));
-        let had = present.as_ref().map(Usage::of).unwrap_or_default();
-        let is_lacking = |usage: &&Usage| !has.contains(usage) && (had.contains(usage) || !has_any);
-        if let Some(usage) = wanted.first().filter(is_lacking) {
-            return Err(invalid(format!(
-                "the key usages of the CA's answer do not allow {usage}; correct its template"
-            )));
-        }
-        self.import(name, None, answer, None, false)
-    }
-
     /// Stores a certificate whose private key is in a security module.
     pub(crate) fn import_external(
         &self,
@@ -165,6 +137,7 @@ impl Planner<'_> {
         change.put(name.key(Part::KeyUri), Value::Text(key.to_string()));
         change.put(name.key(Part::Settings), Value::Json(template.to_json()));
         change.delete(self.state, name.key(Part::Key));
+        change.delete(self.state, name.key(Part::IssuerAnswer));
         change.delete(self.state, name.key(Part::Problem));
         Ok(change)
     }
@@ -371,7 +344,7 @@ fn may_be_for_data(chain: &CertificateChain) -> bool {
 }
 
 /// The usages of a purpose, the most important first.
-fn wanted(purpose: Purpose) -> &'static [Usage] {
+pub(super) fn wanted(purpose: Purpose) -> &'static [Usage] {
     match purpose {
         Purpose::Tls => &[Usage::Server, Usage::Client],
         Purpose::Encryption => &[Usage::Encryption],

@@ -130,6 +130,7 @@ impl Planner<'_> {
         change.put(name.key(Part::Request), Value::Text(request));
         change.put_secret(request_key, pem(&key));
         change.put(name.key(Part::Settings), Value::Json(template.to_json()));
+        self.end_wait(&mut change, name);
         if template.issuer.is_some() {
             approval::grant(&mut change, name, template);
         } else if was_issued {
