@@ -59,6 +59,8 @@
 //! * `blocking`, `dns`, `envelopes`, `figment`, `formats`, `hsm`, `identities`, `keystore`, `schemas`: those of the SDK. Data that is
 //!   encrypted with certificates needs `envelopes`.
 
+#![cfg_attr(not(test), warn(clippy::disallowed_methods))]
+
 // Each module uses only those after it: `cli`, `embedded`, `http`, `node`, `api`, `features`, `setup`. What every node does is in
 // the crate `holdfast-kernel`; docs/internals/architecture.md describes the rest.
 

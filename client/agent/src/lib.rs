@@ -33,6 +33,7 @@
 //!
 //! Templates cannot run commands or read the time: a file must depend on the keys only.
 
+#![cfg_attr(not(test), warn(clippy::disallowed_methods))]
 #![cfg_attr(
     windows,
     allow(

@@ -14,6 +14,8 @@
 //!
 //! Not here: when to install, check, reload or fall back. For the agent, an app is a set like any other.
 
+#![cfg_attr(not(test), warn(clippy::disallowed_methods))]
+
 mod attachment;
 mod delivery;
 mod error;

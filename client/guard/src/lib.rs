@@ -20,6 +20,8 @@
 //! Not here: leases, systemd and addresses. Nothing here helps if both processes are killed at once, or if the whole machine
 //! is frozen and its clock with it.
 
+#![cfg_attr(not(test), warn(clippy::disallowed_methods))]
+
 mod deadline;
 mod guard;
 mod guarded;

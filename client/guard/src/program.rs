@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use holdfast_os::{Stat, mark_descendants};
+use holdfast_os::{Start as _, Stat, mark_descendants};
 use rustix::process::{
     Pid, Signal, WaitOptions, getpid, kill_process, kill_process_group, set_child_subreaper, wait,
 };
@@ -86,7 +86,7 @@ impl Program {
                 command.env_remove(name);
             }
         }
-        let child = command.process_group(self.plan.group).spawn()?;
+        let child = command.process_group(self.plan.group).start()?;
         self.state.pid.set(Some(Pid::from_child(&child)));
         tell(None);
         loop {

@@ -5,6 +5,7 @@ use std::{ffi::OsString, io, path::PathBuf, process::Stdio, time::Duration};
 use holdfast_client::{Client, Lease, Secret};
 use holdfast_guard::{BootTime, Cause, Deadline, Ending, Guarded, ProgramPlan};
 use holdfast_model::lease::certain_time;
+use holdfast_os::Start as _;
 use tokio::io::AsyncWriteExt as _;
 
 use crate::{error::CommandError, signals::StopSignals};
@@ -42,7 +43,7 @@ impl LeasedCommand<'_> {
         if self.input.is_some() {
             guard.stdin(Stdio::piped()).stdout(io::stderr());
         }
-        if let Some((mut pipe, input)) = guard.spawn()?.stdin.take().zip(self.input.take()) {
+        if let Some((mut pipe, input)) = guard.start()?.stdin.take().zip(self.input.take()) {
             // The command need not read it.
             tokio::spawn(async move { drop(pipe.write_all(input.expose()).await) });
         }

@@ -26,6 +26,8 @@
 //! Exit codes: 0 success; 1 failed or rejected; 2 invalid usage; 3 the outcome of a write is unknown;
 //! 4 no server responded, or there is no quorum. `lock` exits with the code of its command.
 
+#![cfg_attr(not(test), warn(clippy::disallowed_methods))]
+
 mod arguments;
 mod command;
 mod console;

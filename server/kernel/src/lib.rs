@@ -49,6 +49,7 @@
 //! This crate has no stable interface. Its items are public only for `holdfast-server` and `holdfast-etcd`. Programs use
 //! `holdfast-server`, which exports the few error types of [`dir`] and [`identity`] that a failed start can return.
 
+#![cfg_attr(not(test), warn(clippy::disallowed_methods))]
 #![allow(
     missing_docs,
     rustdoc::private_intra_doc_links,

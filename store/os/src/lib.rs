@@ -8,9 +8,10 @@
 //! | [`Directory`] | change the entries of an open directory without following links |
 //! | [`FolderWatcher`] | learn of changes in folders, and which files are still being written |
 //! | [`Owner`], [`Access`], [`modes`] | look up users, and set owners and modes |
+//! | [`Start`] | start any program |
 //! | [`ProcessGroup`] | run a program with a time limit, and end its children with it |
 //! | [`WrappedCommand`], [`ForwardedSignals`] | run a command that gets the terminal and the signals of this process |
-//! | [`run_main`] | reap orphans as the first process of a container |
+//! | [`run_main`] | do without huge pages, and reap orphans as the first process of a container |
 //! | [`Process`] | send a signal to a process that is not a child |
 //! | [`Family`] | find and end all descendants of a process |
 //! | [`StopSignals`], [`ReloadSignal`] | learn that this process is asked to stop, or to reload |
@@ -28,6 +29,7 @@
 //! Not here: anything about Holdfast. This crate serves the other crates of the same version, and promises nothing to others.
 
 #![cfg_attr(not(windows), forbid(unsafe_code))]
+#![cfg_attr(not(test), warn(clippy::disallowed_methods))]
 
 #[cfg(any(target_os = "linux", windows))]
 mod access;
@@ -47,6 +49,7 @@ mod platform;
 mod process_group;
 mod replacement;
 pub mod reserve;
+mod start;
 #[cfg(target_os = "linux")]
 pub mod systemctl;
 pub mod windows_names;
@@ -62,4 +65,5 @@ pub use self::{
     files::{create_file, write_options},
     platform::*,
     replacement::{Replacement, replace_file, sync_folder},
+    start::Start,
 };

@@ -4,8 +4,10 @@ use std::{
     collections::HashMap,
     io,
     path::Path,
-    process::{Command, Output, Stdio},
+    process::{Child, Command, Output, Stdio},
 };
+
+use crate::Start as _;
 
 /// Why `systemctl` has not succeeded.
 #[derive(Debug, thiserror::Error)]
@@ -31,7 +33,7 @@ pub fn is_installed(unit: &str) -> bool {
 
 /// Runs it, and returns its output. Blocks.
 pub fn run(arguments: &[&str]) -> Result<String, SystemctlError> {
-    result(command(arguments).output())
+    result(command(arguments).start().and_then(Child::wait_with_output))
 }
 
 /// For a caller that runs the command itself, and passes its output to [`result`].
@@ -40,6 +42,7 @@ pub fn command(arguments: &[&str]) -> Command {
     command.arg("--no-ask-password").args(arguments);
     // It would send its own errors there.
     command.env_remove("NOTIFY_SOCKET").stdin(Stdio::null());
+    command.stdout(Stdio::piped()).stderr(Stdio::piped());
     command
 }
 

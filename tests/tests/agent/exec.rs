@@ -21,7 +21,7 @@ use holdfast_tests::{
     },
     recovery,
 };
-use rustix::process::Signal;
+use rustix::{process::Signal, thread::disable_transparent_huge_pages};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -36,6 +36,10 @@ echo $! >> others
 echo "$$ $greeting" >> started
 while kill -0 $PPID 2>/dev/null; do sleep 0.02; done
 "#;
+
+/// Prints whether it may have huge pages, and waits until its parent may have none.
+const HUGE_PAGES: &str = r#"grep THP_enabled /proc/self/status
+until grep -q "THP_enabled:.0" /proc/$PPID/status; do sleep 0.01; done"#;
 
 /// Ignores SIGTERM.
 const STUBBORN: &str = r#"#!/bin/sh
@@ -343,6 +347,19 @@ async fn signals_are_forwarded_and_the_exit_code_is_returned() {
     let mask = ran.success();
     let mask = mask.trim().rsplit('\t').next().unwrap();
     assert_eq!(u64::from_str_radix(mask, 16).unwrap() & 1, 1, "{mask}");
+
+    // The agent bans huge pages for itself. The command has the setting of the agent's parent.
+    let script = format!(
+        "exec {} exec --prefix app/ --context {} -- sh -c '{HUGE_PAGES}'",
+        binaries::kvagent().display(),
+        cluster.context_file().display()
+    );
+    for is_banned in [true, false] {
+        disable_transparent_huge_pages(is_banned).unwrap();
+        let ran = run(tokio::process::Command::new("sh").args(["-c", &script])).await;
+        let expected = format!("THP_enabled:\t{}", u8::from(!is_banned));
+        assert_eq!(ran.success().trim(), expected);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -12,7 +12,7 @@ use std::{
 
 use holdfast_guard::{Deadline, Family, Guarded};
 use holdfast_model::service::ServiceName;
-use holdfast_os::{Replacement, modes};
+use holdfast_os::{Replacement, Start as _, modes};
 use tokio::fs;
 
 use super::{candidate::Complaint, guard::Plan, systemctl::SystemctlError, unit::Unit};
@@ -105,7 +105,7 @@ impl Launcher {
                 for name in ["NOTIFY_SOCKET", "WATCHDOG_PID", "WATCHDOG_USEC"] {
                     command.env_remove(name);
                 }
-                command.stdin(Stdio::null()).spawn().map_err(failed)?;
+                command.stdin(Stdio::null()).start().map_err(failed)?;
             }
         }
         Guarded::start(&socket, plan, deadline, false)

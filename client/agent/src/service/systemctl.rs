@@ -7,7 +7,7 @@ use std::{
 };
 
 pub(crate) use holdfast_os::systemctl::SystemctlError;
-use holdfast_os::{Process, systemctl};
+use holdfast_os::{Process, Start as _, systemctl};
 use parking_lot::Mutex;
 use tokio::{process::Command, time::Instant};
 
@@ -76,7 +76,9 @@ pub(super) async fn is_shutting_down() -> bool {
 
 pub(crate) async fn systemctl(arguments: &[&str]) -> Result<String, SystemctlError> {
     let mut command = Command::from(systemctl::command(arguments));
-    systemctl::result(command.kill_on_drop(true).output().await)
+    let child = command.kill_on_drop(true).start();
+    let child = child.map_err(SystemctlError::Start)?;
+    systemctl::result(child.wait_with_output().await)
 }
 
 /// The last state of each unit, and when it was asked for.

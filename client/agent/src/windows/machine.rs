@@ -8,7 +8,7 @@ use std::{
     process::{Command, Stdio},
 };
 
-use holdfast_os::{Access, Directory, Owner, event_log::Level, services::Service};
+use holdfast_os::{Access, Directory, Owner, Start as _, event_log::Level, services::Service};
 
 use super::{certificates, event_log::SOURCE, service::name_for};
 use crate::{install::RecordFile, settings::Settings};
@@ -151,7 +151,9 @@ fn for_services(mode: u32) -> Result<Access, Box<dyn Error>> {
 }
 
 fn output(command: &mut Command) -> io::Result<String> {
-    Ok(String::from_utf8_lossy(&command.stdin(Stdio::null()).output()?.stdout).into_owned())
+    command.stdin(Stdio::null()).stderr(Stdio::null());
+    let output = command.stdout(Stdio::piped()).start()?.wait_with_output()?;
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 fn require(holds: bool, otherwise: &str) -> Outcome {

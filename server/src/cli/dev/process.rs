@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use holdfast_os::Start as _;
 use tokio::process::{Child, ChildStdin, Command};
 
 use super::{http, ports::Addresses};
@@ -81,7 +82,7 @@ impl LocalNode {
         // Keeps ctrl-c from the children: they are stopped in order.
         #[cfg(unix)]
         command.process_group(0);
-        let mut child = command.spawn()?;
+        let mut child = command.start()?;
         self.input = child.stdin.take();
         self.process = Some(child);
         Ok(())

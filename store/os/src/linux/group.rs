@@ -5,13 +5,15 @@ use std::io;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::process::{Child, Command};
 
+use crate::Start as _;
+
 /// Dropping it kills its processes, unless they were released.
 #[derive(Debug)]
 pub(crate) struct Group(Option<Pid>);
 
 impl Group {
     pub(crate) fn spawn(command: &mut Command) -> io::Result<(Child, Self)> {
-        let leader = command.process_group(0).spawn()?;
+        let leader = command.process_group(0).start()?;
         let id = leader.id().and_then(|id| Pid::from_raw(id.cast_signed()));
         Ok((leader, Self(id)))
     }

@@ -6,6 +6,7 @@ mod family;
 mod folder_watcher;
 mod forwarded_signals;
 mod group;
+pub(crate) mod huge_pages;
 pub mod interactive;
 pub mod local_socket;
 pub mod modes;

@@ -8,8 +8,11 @@ use std::{panic, thread};
 use rustix::process::{WaitOptions, getpid, wait};
 use signal_hook::{consts::SIGCHLD, iterator::Signals};
 
-/// Runs the `main` function of a program. As process 1, it reaps orphans meanwhile.
+use super::huge_pages;
+
+/// Runs the `main` function of a program, without huge pages. As process 1, it reaps orphans meanwhile.
 pub fn run_main<T: Send + 'static>(main: fn() -> T) -> T {
+    huge_pages::ban();
     if !getpid().is_init() {
         return main();
     }

@@ -17,6 +17,7 @@ use tokio::{
 };
 
 use super::{Stat, family::children};
+use crate::Start as _;
 
 /// A running command. Killed when dropped.
 pub struct WrappedCommand {
@@ -45,7 +46,7 @@ impl WrappedCommand {
         } else {
             command.process_group(0);
         }
-        let child = command.kill_on_drop(true).spawn()?;
+        let child = command.kill_on_drop(true).start()?;
         let pid = child.id().and_then(|id| Pid::from_raw(id.cast_signed()));
         Ok(Self {
             child,

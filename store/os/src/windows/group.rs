@@ -6,6 +6,7 @@ use tokio::process::{Child, Command};
 use windows_sys::Win32::System::Threading::{CREATE_NEW_PROCESS_GROUP, CREATE_SUSPENDED};
 
 use super::{Signal, ffi};
+use crate::Start as _;
 
 /// Dropping it kills its processes, unless they were released. So does the end of this process.
 #[derive(Debug)]
@@ -17,7 +18,7 @@ pub(crate) struct Group {
 impl Group {
     pub(crate) fn spawn(command: &mut Command) -> io::Result<(Child, Self)> {
         let flags = CREATE_NEW_PROCESS_GROUP | CREATE_SUSPENDED;
-        let leader = command.creation_flags(flags).kill_on_drop(true).spawn()?;
+        let leader = command.creation_flags(flags).kill_on_drop(true).start()?;
         let (process, id) =
             (leader.raw_handle().zip(leader.id())).expect("nobody has waited for it");
         let job = ffi::start_in_job(process, id)?;

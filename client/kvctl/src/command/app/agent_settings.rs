@@ -3,11 +3,11 @@
 use std::{
     fs,
     path::{Path, PathBuf},
-    process::Command,
+    process::{Child, Command, Stdio},
 };
 
 use holdfast_app::{Attachment, Definition, KeyReader};
-use holdfast_os::{guarded_fs, modes, replace_file};
+use holdfast_os::{Start as _, guarded_fs, modes, replace_file};
 
 use crate::{command::kv::edit::file_error, error::CommandError};
 
@@ -69,7 +69,9 @@ pub(super) fn kvagent() -> Command {
 /// Fails with the program's own message.
 pub(super) fn output_of(command: &mut Command) -> Result<String, CommandError> {
     let program = command.get_program().display().to_string();
-    let output = command.output();
+    command.stdin(Stdio::null());
+    command.stdout(Stdio::piped()).stderr(Stdio::piped());
+    let output = command.start().and_then(Child::wait_with_output);
     let output = output.map_err(|error| {
         CommandError::failed(format!("could not run {program}: {error}; install it"))
     })?;

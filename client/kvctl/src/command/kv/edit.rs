@@ -4,7 +4,7 @@ use std::{fs, path::Path, process::Command};
 
 use holdfast_client::{Expected, Key, PutOptions, SecretPutOptions, Value, ValueKind, secret};
 use holdfast_model::advice::quoted;
-use holdfast_os::interactive;
+use holdfast_os::{Start as _, interactive};
 use serde_json::json;
 
 use super::diff;
@@ -166,7 +166,8 @@ pub(crate) fn run_editor(file: &Path) -> Result<(), CommandError> {
     let status = Command::new(program)
         .args(options.split_whitespace())
         .arg(file)
-        .status();
+        .start()
+        .and_then(|mut child| child.wait());
     match status {
         Ok(status) if status.success() => Ok(()),
         Ok(status) => Err(CommandError::failed(format!(
