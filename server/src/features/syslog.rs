@@ -37,10 +37,15 @@ async fn run(context: Arc<NodeContext>, receiver: SyslogReceiver) {
         let mut connection = None;
         loop {
             let records = next(&mut follower, &mut connection).await;
-            for record in &records {
+            // A refusal does not say which datagram it means, so all are sent again.
+            let batch_size = match receiver {
+                SyslogReceiver::Udp(_) => records.len(),
+                _ => 1,
+            };
+            for batch in records.chunks(batch_size) {
                 // The receiver may have restarted since the last record.
                 let mut was_open = connection.is_some();
-                while let Err(error) = send(&context, &receiver, &mut connection, record).await {
+                while let Err(error) = send(&context, &receiver, &mut connection, batch).await {
                     if !std::mem::take(&mut was_open) {
                         context.audit.risks.lock().syslog =
                             format!("it cannot send audit records to syslog: {error}");
@@ -69,12 +74,21 @@ async fn send(
     context: &NodeContext,
     receiver: &SyslogReceiver,
     connection: &mut Option<Connection>,
-    record: &AuditRecord,
+    records: &[AuditRecord],
 ) -> io::Result<()> {
     let node = (context.id, context.name.as_str());
-    let mut open = match connection.take() {
-        Some(open) => open,
-        None => tokio::time::timeout(TIMEOUT, Connection::open(receiver)).await??,
+    let (mut open, refusal_time) = match connection.take() {
+        Some(open) => (open, REFUSAL_TIME),
+        None => {
+            let opening = tokio::time::timeout(TIMEOUT, Connection::open(receiver));
+            (opening.await??, FIRST_REFUSAL_TIME)
+        }
+    };
+    let sending = async {
+        for record in records {
+            open.send(node, record).await?;
+        }
+        open.check_refusal(refusal_time).await
     };
     // Another connection to a receiver that does not read would only swallow more records.
     let stalled = async {
@@ -83,7 +97,7 @@ async fn send(
         std::future::pending().await
     };
     tokio::select! {
-        sent = open.send(node, record) => sent?,
+        sent = sending => sent?,
         never = stalled => never,
     }
     *connection = Some(open);
@@ -93,3 +107,7 @@ async fn send(
 const TIMEOUT: Duration = Duration::from_secs(10);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// How long the refusal of a datagram may take at the start and after an error, even from a distant host.
+const FIRST_REFUSAL_TIME: Duration = Duration::from_secs(1);
+/// The same later on. More records would gather in a longer time, and overflow the receiver's buffer.
+const REFUSAL_TIME: Duration = Duration::from_millis(100);

@@ -11,7 +11,7 @@ use holdfast_tests::{
 use serde_json::Value as Json;
 use tokio::{
     io::{AsyncBufReadExt as _, BufReader},
-    net::TcpListener,
+    net::{TcpListener, UdpSocket},
     time::timeout,
 };
 
@@ -453,6 +453,53 @@ async fn syslog_receives_the_records_that_it_has_missed() {
         }
     };
     timeout(TIMEOUT, receiving).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn datagrams_that_the_syslog_port_refuses_are_reported_and_sent_again() {
+    let (mut cluster, admin, _) = start(1).await;
+    let [port] = ports::free();
+    cluster.stop(0).unwrap();
+    let settings = format!("syslog = 'udp://127.0.0.1:{port}'");
+    fs::write(cluster.dir(0).join("audit.toml"), settings).unwrap();
+    cluster.run(0).unwrap();
+    let until_reported = async |is_expected: bool| {
+        let is_so = async || {
+            let finding = admin.finding("audit-not-forwarded").await;
+            (finding.is_some() == is_expected).then_some(())
+        };
+        wait::until("the finding", TIMEOUT, is_so).await.unwrap();
+    };
+
+    // First the whole log waits, and then one record that nothing follows.
+    let mut next = 1;
+    for reason in ["before-the-start", "after-the-end"] {
+        admin
+            .ok(&format!("secret get app/s --reason {reason}"))
+            .await;
+        until_reported(true).await;
+        let socket = UdpSocket::bind(("127.0.0.1", port)).await.unwrap();
+        let receiving = receive_until(&socket, reason, next);
+        next = timeout(TIMEOUT, receiving).await.unwrap();
+        until_reported(false).await;
+    }
+}
+
+/// Receives each record from the sequence `next` up to one with this reason. Returns the sequence after that.
+async fn receive_until(socket: &UdpSocket, reason: &str, mut next: u64) -> u64 {
+    let mut datagram = vec![0; 65_536];
+    loop {
+        let length = socket.recv(&mut datagram).await.unwrap();
+        let line = str::from_utf8(&datagram[..length]).unwrap();
+        let (_, json) = line.split_once(" holdfast - audit - ").unwrap();
+        let record: Json = serde_json::from_str(json).unwrap();
+        if record["sequence"] == next {
+            next += 1;
+            if record["reason"] == reason {
+                return next;
+            }
+        }
+    }
 }
 
 /// A firewall forgets an idle connection, so that a write to it succeeds and is lost.

@@ -1,6 +1,6 @@
 //! Sends records to syslog: RFC 5424 with the facility "log audit", and one JSON object as the message.
 
-use std::io;
+use std::{io, time::Duration};
 
 use holdfast_kernel::audit::settings::SyslogReceiver;
 use holdfast_model::audit::AuditRecord;
@@ -71,6 +71,15 @@ impl Connection {
                 stream.write_all(line.as_bytes()).await
             }
         }
+    }
+
+    /// Fails if the port refuses a datagram that was sent. The kernel learns that only from a later ICMP message.
+    pub(super) async fn check_refusal(&self, within: Duration) -> io::Result<()> {
+        let Self::Udp(socket) = self else {
+            return Ok(());
+        };
+        tokio::time::sleep(within).await;
+        socket.take_error()?.map_or(Ok(()), Err)
     }
 }
 
