@@ -9,6 +9,8 @@
 //! 1. **What is unknown or outdated is never protected.**
 //! 2. **A service is down exactly when it has the finding `service-down`**, while the cluster has a quorum.
 //! 3. **The texts about an app name no key**, and never contain what the service has written.
+//! 4. **A service that has failed is down until it has been healthy.** No record says when its failures began, so there is no
+//!    grace period, which each new attempt would begin again.
 
 mod advice;
 mod failover;
@@ -34,7 +36,7 @@ pub enum Condition {
     Down,
     /// An operator has stopped it.
     Stopped,
-    /// It starts, restarts or moves, and is not known to work yet.
+    /// It starts, restarts or moves without a failure, and is not known to work yet.
     Starting,
     /// It works, but would not survive the loss of a node, or something about it needs attention.
     AtRisk,
@@ -297,7 +299,7 @@ impl Assessment {
     }
 }
 
-/// Restarts and moves take a moment, so a failure counts as an outage only after this time.
+/// A move takes a moment, so a service on no node counts as down only after this time.
 const SETTLE_MS: u64 = 10_000;
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use super::{Concern, Condition, Facts, Quorum, SETTLE_MS, advice};
 use crate::{
     finding::Severity::{Notice, Warning},
-    service::{Activity, Service},
+    service::{Activity, Phase, Service},
 };
 
 /// Of two with the same condition, the first explains more.
@@ -75,17 +75,16 @@ fn availability(facts: &Facts<'_>, service: &Service) -> Option<Concern> {
             .next(state.is_paused.then(resume).unwrap_or(remedy))
     };
     let starting = |what: String| facts.concern(Condition::Starting, &what);
-    Some(match (service.active(), &state.problem, &state.moving) {
+    Some(match (service.active(), failure(service), &state.moving) {
         (None, ..) if service.is_occupied() => return None,
         (None, ..) if is_stranded || state.is_paused || has_settled => down(
             format!("runs on no node{}", obstacles(service)),
             remedy(facts, service),
         ),
-        (Some(node), Some(why), _) if has_settled || state.failed.contains_key(node) => down(
+        (_, Some((node, why)), _) => down(
             format!("fails on {node}: {why}"),
             advice::diagnose(facts, node),
         ),
-        (Some(node), Some(why), _) => starting(format!("has just failed on {node}: {why}")),
         (.., Some(moving)) if service.activity() == Activity::Moving => {
             starting(format!("moves to {}", moving.to))
         }
@@ -93,6 +92,20 @@ fn availability(facts: &Facts<'_>, service: &Service) -> Option<Concern> {
         (Some(node), ..) if !service.is_running() => starting(format!("starts on {node}")),
         (Some(_), ..) => return None,
     })
+}
+
+/// The node and the reason of the last failure, unless the service has been healthy since or has moved as planned.
+fn failure(service: &Service) -> Option<(&str, &str)> {
+    let state = &service.state;
+    let node = state.node.as_deref();
+    let left = match state.phase {
+        Phase::Running => return None,
+        Phase::Failing => return node.zip(state.problem.as_deref()),
+        Phase::Stopped => node?,
+        Phase::Starting => state.previous.as_deref().or(node)?,
+    };
+    let why = state.failed.get(left).filter(|_| !state.is_planned)?;
+    Some((left, why))
 }
 
 /// No port serves the address. That is the only problem that a holder reports with `can_stand_in`.

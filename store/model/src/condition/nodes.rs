@@ -92,23 +92,21 @@ pub(super) fn availability(facts: &Facts<'_>) -> Option<Concern> {
     if facts.nodes.iter().any(|it| it.state == NodeState::Works) {
         return None;
     }
+    if let Some((node, why)) = failure(facts.nodes) {
+        let concern = facts.down(&format!("fails on {node}: {why}"));
+        return Some(concern.next(advice::diagnose(facts, node)));
+    }
     let starting = names(facts.nodes, |it| *it == NodeState::Unchecked);
     if !starting.is_empty() {
         let what = format!("has not passed a check on {} yet", starting.join(", "));
         return Some(facts.concern(Condition::Starting, &what));
     }
-    let (what, step) = match failure(facts.nodes) {
-        Some((node, why)) => (
-            format!("fails on {node}: {why}"),
-            advice::diagnose(facts, node),
-        ),
-        None => ("runs on no node".to_owned(), advice::status(facts)),
-    };
+    let what = "runs on no node";
     let is_new = |node: &Node| facts.now.millis_since(node.since) <= SETTLE_MS;
     Some(if facts.nodes.iter().all(is_new) {
-        facts.concern(Condition::Starting, &what)
+        facts.concern(Condition::Starting, what)
     } else {
-        facts.down(&what).next(step)
+        facts.down(what).next(advice::status(facts))
     })
 }
 

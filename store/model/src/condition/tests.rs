@@ -5,7 +5,7 @@ use super::{
     NodeState::{Fails, Silent, Spare, Unchecked, Unreachable, Works},
     *,
 };
-use crate::service::{Agent, Event, Holder, Phase, Readiness};
+use crate::service::{Agent, Event, Holder, Phase, Readiness, Release, Step};
 
 fn long_ago() -> Timestamp {
     Timestamp::from_millis(0)
@@ -53,13 +53,9 @@ impl Shop {
                 .nodes
                 .insert(node.to_owned(), Some(Agent { lease, readiness }));
         }
-        service.holder = Some(Holder {
-            node: "n1".to_owned(),
-            lease,
-            token: 1,
-            since: long_ago(),
-        });
+        service.holder = Some(holder("n1"));
         service.state.serial = 2;
+        service.state.node = Some("n1".to_owned());
         service.state.phase = Phase::Running;
         change(&mut service);
         Self {
@@ -100,6 +96,15 @@ impl Shop {
         assert_eq!(found.condition, condition, "{found:?}");
         let step = found.next_step.unwrap_or_default();
         assert!(step.starts_with(next_step), "{step}");
+    }
+}
+
+fn holder(node: &str) -> Holder {
+    Holder {
+        node: node.to_owned(),
+        lease: LeaseId::new(1).unwrap(),
+        token: 1,
+        since: long_ago(),
     }
 }
 
@@ -153,15 +158,90 @@ fn a_holder_that_does_not_serve_its_address_needs_a_repair() {
 }
 
 #[test]
-fn a_failure_is_an_outage_only_when_it_lasts() {
-    let mut shop = Shop::with_failover(fail);
-    shop.service.as_mut().unwrap().changed_at = now();
-    shop.is(Starting, "");
+fn a_failed_service_with_failover_is_down_until_it_has_been_healthy() {
+    let running = Shop::with_failover(|_| {}).service.unwrap();
+    explore(&running, false, 7);
+}
 
-    let mut shop = Shop::on(&[Fails("it ended".to_owned())]);
-    shop.is(Down, "journalctl");
-    shop.nodes[0].since = now();
-    shop.is(Starting, "");
+/// Checks the condition after each sequence of what agents can record, at once and much later.
+fn explore(service: &Service, has_failed: bool, depth: u8) {
+    for changed_at in [now(), long_ago()] {
+        let shop = Shop::with_failover(|it| {
+            *it = service.clone();
+            it.changed_at = changed_at;
+        });
+        assert_eq!(shop.assess().condition == Down, has_failed, "{service:?}");
+    }
+    if depth == 0 {
+        return;
+    }
+    for event in next_events(service) {
+        let Some(change) = service.change(&event).unwrap() else {
+            continue;
+        };
+        let mut next = service.clone();
+        next.state = change.state;
+        match &event {
+            Event::TakeOver { node, .. } => next.holder = Some(holder(node)),
+            Event::Holder(_, Step::Released(_)) => next.holder = None,
+            _ => {}
+        }
+        let is_healthy = matches!(event, Event::Holder(_, Step::Running(_)));
+        explore(&next, !is_healthy, depth - 1);
+    }
+}
+
+fn next_events(service: &Service) -> Vec<Event> {
+    let Some(Holder { token, .. }) = service.holder else {
+        let take_over = |node: &String| Event::TakeOver {
+            node: node.clone(),
+            lease: holder(node).lease,
+        };
+        return service.nodes.keys().map(take_over).collect();
+    };
+    let why = || format!("failure {}", service.state.serial);
+    let steps = [
+        Step::Running(None),
+        Step::Failing(why()),
+        Step::GivingUp(why()),
+        Step::Released(Release::Failure(why())),
+    ];
+    steps.map(|step| Event::Holder(token, step)).into()
+}
+
+#[test]
+fn an_app_that_fails_on_a_node_is_down_until_it_works_on_one() {
+    let ended = || Fails("it ended".to_owned());
+    for other in [ended(), Unchecked, Spare, Silent, Unreachable] {
+        for since in [now(), long_ago()] {
+            let mut shop = Shop::on(&[other.clone(), ended()]);
+            shop.nodes.iter_mut().for_each(|node| node.since = since);
+            shop.is(Down, "journalctl");
+        }
+    }
+}
+
+#[test]
+fn a_move_that_no_failure_has_caused_is_no_outage() {
+    let to = Some("n2".to_owned());
+    let reason = String::new();
+    let lease = holder("n2").lease;
+    let node = "n2".to_owned();
+    let mut shop = Shop::with_failover(|service| {
+        service.changed_at = now();
+        let failed = &mut service.state.failed;
+        failed.insert("n1".to_owned(), "it ended once".to_owned());
+    });
+    for (event, active) in [
+        (Event::Move { to, reason }, Some("n1")),
+        (Event::Holder(1, Step::Released(Release::Move)), None),
+        (Event::TakeOver { node, lease }, Some("n2")),
+    ] {
+        let service = shop.service.as_mut().unwrap();
+        service.state = service.change(&event).unwrap().unwrap().state;
+        service.holder = active.map(holder);
+        shop.is(Starting, "");
+    }
 }
 
 #[test]
@@ -184,7 +264,7 @@ fn a_service_without_failover_is_protected_if_it_works_on_two_nodes_and_fails_on
     Shop::on(&[Works, Works, ended()]).is(AtRisk, "journalctl");
     Shop::on(&[Works, Works, Silent]).is(AtRisk, "kvctl app attach shop # on n3;");
     Shop::on(&[Works, Works, Unreachable]).is(AtRisk, "kvctl status");
-    Shop::on(&[Unchecked, ended()]).is(Starting, "");
+    Shop::on(&[Unchecked, Spare]).is(Starting, "");
     Shop::on(&[Spare, Spare]).is(Down, "kvctl app status shop");
 }
 
