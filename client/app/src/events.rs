@@ -2,10 +2,12 @@
 
 use std::cmp::Reverse;
 
-use holdfast_client::{Entry, HistoryOptions, Key, ReadError, Timestamp, Value};
+use holdfast_client::{
+    Capability, Entry, HistoryOptions, Key, KeyRange, ReadError, Revision, Timestamp, Value,
+};
 use holdfast_model::{
     rollout::{Rollout, RolloutState, record_key},
-    service::ServiceState,
+    service::{ServiceState, files_in_note},
 };
 
 use crate::{App, AppError, Node};
@@ -79,6 +81,29 @@ impl App {
         Ok(events)
     }
 
+    /// Lets events of its service name files by their revision in the history. Agents note how far they have read the store.
+    pub async fn name_revisions(&self, events: &mut [Entry]) -> Result<(), AppError> {
+        let (set, key) = (self.name().as_str(), self.name().manifest_key());
+        if !self.may(Capability::List, KeyRange::single(&key)).await? {
+            return Ok(());
+        }
+        for event in events {
+            let Some(noted) = noted_revision(event, set) else {
+                continue;
+            };
+            let options = HistoryOptions {
+                limit: 1,
+                before: Revision::new(noted + 1),
+                values: false,
+            };
+            if let Some(written) = self.versions(key.clone(), options).await?.first() {
+                let listed = files_in_note(set, written.modified.get());
+                event.note = event.note.replace(&files_in_note(set, noted), &listed);
+            }
+        }
+        Ok(())
+    }
+
     async fn reverts(&self) -> Result<Vec<Event>, AppError> {
         let key = record_key(&self.name().prefix()).expect("the name of an app is short");
         let versions = match self.versions(key, RECORDS).await {
@@ -116,13 +141,11 @@ impl App {
             (Some(after), Some(before)) => !after.only_notes_files(&before),
             _ => true,
         };
-        let news = versions
-            .iter()
-            .enumerate()
-            .filter(|(index, _)| is_news(*index));
-        Ok(news
-            .map(|(_, it)| Event::of(it, EventKind::Service, it.note.clone()))
-            .collect())
+        let news = (0..versions.len()).filter(|index| is_news(*index));
+        let mut news = Vec::from_iter(news.map(|index| versions[index].clone()));
+        self.name_revisions(&mut news).await?;
+        let event = |it: &Entry| Event::of(it, EventKind::Service, it.note.clone());
+        Ok(news.iter().map(event).collect())
     }
 
     fn conflict(&self, node: &Node) -> Option<Event> {
@@ -153,6 +176,18 @@ impl Event {
             description,
         }
     }
+}
+
+/// The revision of a set that an event of a service names.
+fn noted_revision(event: &Entry, set: &str) -> Option<u64> {
+    let state = ServiceState::from_json(text(event)).ok()?;
+    let recorded = [
+        state.rejected.get(set),
+        state.worked.get(set),
+        state.running.get(set).map(|running| &running.revision),
+    ];
+    let mut recorded = recorded.into_iter().flatten().copied();
+    recorded.find(|revision| event.note.contains(&files_in_note(set, *revision)))
 }
 
 fn text(entry: &Entry) -> &str {

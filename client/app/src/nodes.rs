@@ -256,7 +256,11 @@ impl App {
     }
 
     /// Unlike a denied request, the question leaves no audit record.
-    async fn may(&self, capability: Capability, range: KeyRange) -> Result<bool, AppError> {
+    pub(crate) async fn may(
+        &self,
+        capability: Capability,
+        range: KeyRange,
+    ) -> Result<bool, AppError> {
         let access = self.client().access();
         Ok(access.can("", capability, Some(range)).await?.allowed)
     }

@@ -8,6 +8,7 @@ mod listing;
 mod problems;
 pub(crate) mod readers;
 mod refused;
+mod revisions;
 mod undo;
 mod waiting;
 

@@ -30,7 +30,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::{
     activity::Activity,
-    event::{Change, Event, Release, Step},
+    event::{Change, Event, Release, Step, files_in_note},
     maintenance::{Maintenance, Stage},
     name::{Part, ServiceName},
     port::Port,

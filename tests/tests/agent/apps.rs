@@ -137,6 +137,21 @@ impl Machine {
         kept
     }
 
+    /// Waits until the findings and the fleet name the newest revision of the history as rejected, which is returned.
+    async fn until_rejection_names_the_push(&self) -> u64 {
+        let history = self.admin.json("app history shop").await;
+        let pushed = history["versions"][0]["revision"].as_u64().unwrap();
+        let finding = || self.admin.finding("client-rejected");
+        let finding = wait::until("a rejection", TIMEOUT, finding).await.unwrap();
+        let fleet = self.admin.run("fleet holdfast/apps/shop/").await.stdout;
+        for shown in [&finding.to_string(), &fleet] {
+            let named = format!("rejected revision {pushed}:");
+            assert!(shown.contains(&named), "no {named} in {shown}");
+        }
+        assert!(fleet.contains(&format!(", not {pushed}")), "{fleet}");
+        pushed
+    }
+
     /// Waits until `app status` shows this node with a problem that contains these words. Empty: without a problem.
     async fn until_status(&self, words: &str) {
         let node = async || {

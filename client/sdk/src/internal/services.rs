@@ -90,6 +90,7 @@ impl ServicesClient {
     pub async fn events(&self, name: &ServiceName, limit: u64) -> Result<Vec<Entry>, ServiceError> {
         let options = HistoryOptions {
             limit,
+            values: true,
             ..HistoryOptions::default()
         };
         let versions = self.0.history(name.state_key(), options).await?.versions;

@@ -10,6 +10,7 @@ use holdfast_model::{
 
 use super::{
     problems::{HOOK_FAILED, NOT_SERVED, REFUSED, REJECTED, SILENT, UNHEALTHY},
+    revisions,
     undo::Undo,
 };
 use crate::features::apps;
@@ -49,7 +50,7 @@ pub(super) fn solution(state: &State, id: &str, app: &AppName, undo: Option<&Und
         // The service may have saved settings between that revision and the mistake.
         (REJECTED, Some(undo), definition) => format!(
             "kvctl app rollback {app} --to {} # undoes all later changes and saves; `kvctl app history {app}` has the revisions in between{}",
-            listed_revision(state, app, undo.revision),
+            revisions::listed(state, app, undo.revision),
             definition
                 .and_then(|it| retry(state, app, &it))
                 .unwrap_or_default()
@@ -73,17 +74,4 @@ fn retry(state: &State, app: &AppName, definition: &Definition) -> Option<String
             "; if the files were not the cause: kvctl app rollback {app} --to {newest} --restart"
         )
     })
-}
-
-/// The revision under which the history of the app lists the files that it had at another one.
-fn listed_revision(state: &State, app: &AppName, revision: u64) -> u64 {
-    let key = app.manifest_key();
-    let written = state
-        .history(key.as_bytes())
-        .into_iter()
-        .map(|version| version.revision.get());
-    written
-        .filter(|it| *it <= revision)
-        .max()
-        .unwrap_or(revision)
 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use holdfast_core::{ReportKey, State, StoredReport};
 use holdfast_proto::{Key, KeyRange, Timestamp, revert::ACCEPTED_KEY, v1};
 
-use super::{readers, refused::Refused, undo::Undos};
+use super::{readers, refused::Refused, revisions, undo::Undos};
 
 pub(super) struct Listing<'a> {
     state: &'a State,
@@ -99,7 +99,10 @@ impl<'a> Listing<'a> {
         }
         let report = entry.report.as_ref();
         let rejection = report.filter(|it| it.state() == v1::FleetState::Rejected);
-        entry.rejected = rejection.map_or(0, |report| self.undos.of(self.state, report).0);
+        entry.rejected = rejection.map_or(0, |report| {
+            let (change, _) = self.undos.of(self.state, report);
+            revisions::named(self.state, report, change)
+        });
         entry
     }
 }

@@ -15,6 +15,7 @@ use super::{
     apps::Agent,
     due::{self, MAX_DELAY_MS},
     refused::Refused,
+    revisions,
     undo::Undos,
 };
 
@@ -84,7 +85,7 @@ impl Reports {
             let due = due::revision_for(&stored.report, work);
             let mut report = stored.report.to_wire();
             report.offered = self.rejected_revision(stored, &report, work);
-            let problems = of_current(&report, due).into_iter();
+            let problems = of_current(&report, due, work).into_iter();
             problems.map(|(id, why)| (id, What::Text(why))).collect()
         } else if is_of_escrow(key) {
             // It is a machine that may be switched off.
@@ -177,7 +178,12 @@ pub(super) fn is_searching(report: &v1::FleetReport) -> bool {
 }
 
 /// The ids and descriptions of what is wrong with an instance that reports.
-fn of_current(report: &v1::FleetReport, due: u64) -> Vec<(&'static str, String)> {
+fn of_current(
+    report: &v1::FleetReport,
+    due: u64,
+    work: &mut Work<'_>,
+) -> Vec<(&'static str, String)> {
+    let mut name = |revision| named(report, revision, work);
     let mut problems = Vec::new();
     if is_searching(report) {
         problems.push((
@@ -187,16 +193,18 @@ fn of_current(report: &v1::FleetReport, due: u64) -> Vec<(&'static str, String)>
     } else if report.state() == v1::FleetState::Rejected {
         problems.push((
             REJECTED,
-            match report.offered {
+            match name(report.offered) {
                 0 => format!("is not up to date: {}", report.detail),
                 offered => format!("rejected revision {offered}: {}", report.detail),
             },
         ));
     } else if report.revision < due {
-        problems.push((
-            "client-stale",
-            format!("uses revision {} instead of {due}", report.revision),
-        ));
+        let why = match (name(report.revision), name(due)) {
+            // The change of an app that it lacks is no push.
+            (used, due) if used == due => "is not up to date".to_owned(),
+            (used, due) => format!("uses revision {used} instead of {due}"),
+        };
+        problems.push(("client-stale", why));
     } else if report.is_current && report.age_ms > MAX_DELAY_MS {
         problems.push((
             "client-stale",
@@ -212,10 +220,11 @@ fn of_current(report: &v1::FleetReport, due: u64) -> Vec<(&'static str, String)>
                 HOOK_FAILED,
                 format!(
                     "has a failing hook with revision {}: {}",
-                    report.revision, item.result
+                    name(report.revision),
+                    item.result
                 ),
             ),
-            name => (UNHEALTHY, format!("reports {name}: {}", item.result)),
+            kind => (UNHEALTHY, format!("reports {kind}: {}", item.result)),
         });
     }
     // Whatever the cause, the service does not use the current certificate.
@@ -230,6 +239,16 @@ fn of_current(report: &v1::FleetReport, due: u64) -> Vec<(&'static str, String)>
         problems.push((TROUBLED, format!("reports: {}", report.detail)));
     }
     problems
+}
+
+/// [Names](revisions::named) a revision of a report, and relies on what that reads.
+fn named(report: &v1::FleetReport, revision: u64, work: &mut Work<'_>) -> u64 {
+    if let Some(app) = revisions::app_of(report) {
+        work.rely_on(StatePart::Retention);
+        work.rely_on_keys_below(app.prefix());
+        work.rely_on_key(&revisions::trial_key(&app));
+    }
+    revisions::named(work.state, report, revision)
 }
 
 pub(super) const NOT_SERVED: &str = "certificate-not-served";

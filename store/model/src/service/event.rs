@@ -356,7 +356,7 @@ impl Service {
                 };
                 state.worked.insert(set.clone(), *revision);
                 state.proven_by_start.insert(set.clone());
-                format!("works on {node} with revision {revision} of {set}")
+                format!("works on {node} with {}", files_in_note(set, *revision))
             }
             Step::Uses(set, running) => {
                 // What an agent of an earlier release has proven can turn out to be bad.
@@ -365,15 +365,14 @@ impl Service {
                     state.proven_by_start.remove(set);
                 }
                 state.running.insert(set.clone(), *running);
-                format!("uses revision {} of {set} on {node}", running.revision)
+                format!("uses {} on {node}", files_in_note(set, running.revision))
             }
             Step::Rejected(set, revision) => {
                 state.rejected.insert(set.clone(), *revision);
                 // The files were at fault, and not the nodes.
                 state.failed.clear();
-                format!(
-                    "failed on {node} with revision {revision} of {set}, and uses the last good one"
-                )
+                let files = files_in_note(set, *revision);
+                format!("failed on {node} with {files}, and uses the last good one")
             }
             Step::Listens(ports) => {
                 state.ports = ports.clone();
@@ -431,6 +430,11 @@ impl Service {
             }
         }
     }
+}
+
+/// How the note of an event names the files of a set, in all releases.
+pub fn files_in_note(set: &str, revision: u64) -> String {
+    format!("revision {revision} of {set}")
 }
 
 fn resume(state: &mut ServiceState) -> &'static str {

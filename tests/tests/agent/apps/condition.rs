@@ -243,6 +243,15 @@ async fn good_files_that_were_rejected_for_another_cause_return_with_the_advice(
 
     fs::write(machine.root.join("outage"), "").unwrap();
     edit(&machine, "sed -i s/1/2/", "edit shop a --now").await;
+    let pushed = machine.until_rejection_names_the_push().await;
+    let event = format!("failed on n1 with revision {pushed} of shop");
+    for command in ["app status shop", "service status shop"] {
+        let has_event = async || {
+            let shown = machine.admin.run(command).await.stdout;
+            shown.contains(&event).then_some(())
+        };
+        wait::until(&event, TIMEOUT, has_event).await.unwrap();
+    }
     let rejected = finding(&machine, "client-rejected").await;
     fs::remove_file(machine.root.join("outage")).unwrap();
     let solution = rejected["solution"].as_str().unwrap();

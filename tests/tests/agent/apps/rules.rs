@@ -84,12 +84,23 @@ async fn a_push_that_the_service_saves_over_is_not_called_published() {
 async fn a_reverted_push_returns_when_the_service_works_with_earlier_files_than_the_stored() {
     let (_cluster, first, _second) = attached(&[]).await;
     first.write("a", "bad");
+    // No file keeps the earlier content, so a revision after the push deletes it.
+    first.write("b", "2");
     first.app("push", &["--now"]).await.fails(1, &["rejected"]);
     first.until_file("a", "1").await;
+    let rejected = first.until_rejection_names_the_push().await;
     first.write("a", "bad again");
     let pushed = first.app("push", &["--force"]).await;
     assert!(!pushed.stderr.contains("does not work yet"), "{pushed:?}");
     pushed.fails(1, &["the change was reverted"]);
+
+    // The revision before a push has only stored its contents.
+    let rollback = format!("app rollback shop --now --to {}", rejected - 1);
+    first.admin.ok(&rollback).await;
+    let history = first.admin.json("app history shop").await;
+    let versions = &history["versions"];
+    let note = format!("rolled back to revision {}", versions[2]["revision"]);
+    assert_eq!(versions[0]["note"], note);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

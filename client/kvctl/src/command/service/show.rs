@@ -1,5 +1,6 @@
 //! Services as text and JSON.
 
+use holdfast_app::App;
 use holdfast_client::{Client, Entry};
 use holdfast_model::{
     condition::Condition,
@@ -83,7 +84,12 @@ pub(crate) async fn read(
     service
         .require_existence()
         .map_err(|why| CommandError::failed(why.0))?;
-    Ok((service, client.services().events(name, MAX_EVENTS).await?))
+    let mut events = client.services().events(name, MAX_EVENTS).await?;
+    if let Ok(name) = name.as_str().parse() {
+        let app = App::new(client, &name, "");
+        app.name_revisions(&mut events).await?;
+    }
+    Ok((service, events))
 }
 
 /// One sentence.

@@ -73,7 +73,10 @@ pub(crate) fn revision(entry: &FleetEntry) -> String {
         0 => "none".to_owned(),
         revision => revision.to_string(),
     };
-    let expected = offered(entry).max(entry.newest);
+    let expected = match entry.rejected {
+        0 => report.offered.max(entry.newest),
+        rejected => rejected,
+    };
     if report.revision < expected {
         format!("{used}, not {expected}")
     } else {
