@@ -1,6 +1,6 @@
-//! Every command and option in the manual exists, and every command is in the manual.
+//! Every command and option in the manual exists.
 
-use std::{collections::BTreeSet, env, fs};
+use std::collections::BTreeSet;
 
 use super::{
     help::{self, Help},
@@ -51,58 +51,6 @@ fn options_that_are_named_alone_exist() {
         }
     }
 }
-
-#[test]
-fn the_reference_is_the_help_of_every_command() {
-    let mut text = INTRODUCTION.to_owned();
-    for (command, help) in help::all() {
-        let own = if command.contains(' ') {
-            without_common_options(&help.text)
-        } else {
-            help.text.clone()
-        };
-        // A new node needs that option only where the package is not installed.
-        let own = if ["kvd init", "kvd join", "kvd restore"].contains(&command.as_str()) {
-            own.replace(" --dir <DIR>\n\n", "\n\n")
-        } else {
-            own
-        };
-        let level = "#".repeat(command.split(' ').count().min(3) + 1);
-        let mut lines = Vec::from_iter(own.trim().lines().map(str::trim_end));
-        // The introduction names that command.
-        lines.retain(|line| !line.starts_with("  help "));
-        text += &format!(
-            "\n{level} {command}\n\n```text\n{}\n```\n",
-            lines.join("\n")
-        );
-    }
-    let file = page::root().join("docs/reference/commands.md");
-    if env::var_os("HOLDFAST_GENERATE").is_some() {
-        fs::write(&file, &text).unwrap();
-    }
-    assert!(
-        fs::read_to_string(file).unwrap() == text,
-        "repeat this test with HOLDFAST_GENERATE=1"
-    );
-}
-
-fn without_common_options(help: &str) -> String {
-    let mut is_common = false;
-    let own = help.split("\n\n").filter(|paragraph| {
-        if !paragraph.starts_with(' ') {
-            is_common = paragraph.starts_with("Global options:");
-        }
-        let first = paragraph.trim_start_matches("Options:").trim_start();
-        !is_common && !first.starts_with("-h, --help")
-    });
-    Vec::from_iter(own).join("\n\n")
-}
-
-const INTRODUCTION: &str = "# Commands
-
-This page is generated from the help of the programs, which you also get with `kvctl help COMMAND`. The options that
-all commands accept stand once, under [kvctl](#kvctl). [The page about kvctl](kvctl.md) explains what the commands have in common.
-";
 
 /// Lines that a shell could run: in code blocks, and between backticks.
 fn command_lines(page: &Page) -> Vec<String> {

@@ -4,6 +4,7 @@ mod commands;
 mod help;
 mod links;
 pub(crate) mod page;
+mod reference;
 mod runbook;
 mod tour;
 pub(crate) mod transcript;
