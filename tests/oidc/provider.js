@@ -19,6 +19,7 @@ import Provider from "oidc-provider";
  * @property {Record<string, unknown>} [claims] Replace those of ID tokens.
  * @property {"foreign" | "secret" | "none"} [signature] Replaces that of ID tokens.
  * @property {Record<string, unknown>} [userinfo] Replace the claims of userinfo.
+ * @property {Record<string, unknown>} [metadata] Replace the fields of the discovery document.
  * @property {Record<string, { status: number, body: unknown }>} [responses] Replace those for these paths.
  */
 
@@ -72,6 +73,7 @@ provider.use(async (context, next) => {
   const body = /** @type {Record<string, unknown> | undefined} */ (context.body);
   if (typeof body?.id_token === "string") body.id_token = await alter(body.id_token);
   if (body && context.path === "/me") Object.assign(body, state().userinfo);
+  if (body && context.path === "/.well-known/openid-configuration") Object.assign(body, state().metadata);
   const response = state().responses?.[context.path];
   if (response) {
     context.body = response.body;

@@ -31,6 +31,8 @@ pub const JOIN: &str = "hf1-";
 pub const ENROLMENT: &str = "hfe1-";
 /// Metadata of a refused enrolment: the machine waits for an administrator, and should repeat it with the same key.
 pub const WAITING: &str = "holdfast-waiting";
+/// Metadata of a refused sign-in: the identity of the account was revoked.
+pub const REVOKED: &str = "holdfast-revoked";
 
 impl<const PINS: usize> TokenText<PINS> {
     /// The text with this prefix.

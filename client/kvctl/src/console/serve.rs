@@ -1,8 +1,9 @@
 //! `console --serve`: the console over HTTPS, for people who sign in with their company account.
 //!
-//! * `settings`: the settings file. `listener` and `limits`: connections. `site`: requests and cookies.
-//! * `attempt`, `provider` and `id_token`: OpenID Connect. `person`: name and roles. `problem`: why a sign-in fails.
-//! * `sessions`: a client with a temporary certificate for each browser.
+//! * `settings`: the settings file. `listener` and `limits`: connections. `site`, `visit` and `cookie`: requests.
+//! * `sign_in`: signing in and out. `confirmation`: the rule for reveals. `problem`: why either fails.
+//! * `attempt`, `provider`, `transport` and `id_token`: OpenID Connect. `person`: name and roles.
+//! * `session` and `sessions`: a client with a temporary certificate for each browser, until its `deadline`.
 //!
 //! Invariants:
 //! 1. Pages use the client of their session. The console's own context needs only the right to read the HTTPS certificate.
@@ -10,23 +11,29 @@
 //! 3. A provider or cluster that is down does not prevent a start.
 
 mod attempt;
+mod confirmation;
+mod cookie;
+mod deadline;
 mod id_token;
 mod limits;
 mod listener;
 mod person;
 mod problem;
 mod provider;
+mod session;
 mod sessions;
 mod settings;
+mod sign_in;
 mod site;
+mod transport;
+mod visit;
 
 use std::{path::Path, sync::Arc, time::Duration};
 
-use axum::http::StatusCode;
 use holdfast_client::{Client, certificates::TlsCertificate};
 use serde_json::json;
 
-use self::{provider::Provider, sessions::Sessions, settings::Settings, site::Site};
+use self::{problem::Kind, provider::Provider, sessions::Sessions, settings::Settings, site::Site};
 use crate::{
     arguments::Format,
     error::CommandError,
@@ -37,15 +44,14 @@ use crate::{
 
 pub(super) async fn run(session: &Session, file: &Path) -> Result<(), CommandError> {
     let settings = Arc::new(Settings::load(file)?);
-    let provider = Arc::new(Provider::new(Arc::clone(&settings))?);
+    let provider = Provider::new(Arc::clone(&settings))?;
     let listener = listener::bind(&settings).await?;
     let client = session.client()?;
     let certificate = load_certificate(&client, &settings).await?;
     let sessions = Sessions::new(Arc::clone(&settings), client.clone(), session.options());
     sessions.check_token().await?;
-    // Blocks, but nothing is served yet.
-    match provider.discover() {
-        Err(problem) if problem.status == StatusCode::SERVICE_UNAVAILABLE => {
+    match provider.discover().await {
+        Err(problem) if matches!(problem.kind, Kind::ProviderDown | Kind::Unavailable) => {
             log().warn(format_args!("{}. {}", problem.title, problem.message));
         }
         Err(problem) => return Err(CommandError::failed(problem.message)),
@@ -64,7 +70,11 @@ pub(super) async fn run(session: &Session, file: &Path) -> Result<(), CommandErr
     // Fails only if systemd does not listen.
     #[cfg(unix)]
     let _ = sd_notify::notify(&[sd_notify::NotifyState::Ready]);
-    let site = Arc::new(Site::new(settings, provider, sessions));
+    let site = Arc::new(Site {
+        settings,
+        provider,
+        sessions,
+    });
     tokio::select! {
         () = listener::serve(listener, certificate.clone(), Arc::clone(&site)) => {}
         () = maintain(&site.sessions, &certificate) => {}

@@ -9,7 +9,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use holdfast_model::token::{ENROLMENT, JOIN, TokenText, WAITING};
+use holdfast_model::token::{ENROLMENT, JOIN, REVOKED, TokenText, WAITING};
 use holdfast_os::{Replacement, guarded_fs, host_name};
 use holdfast_proto::{Timestamp, v1};
 use rustls_pki_types::{CertificateDer, pem::PemObject as _};
@@ -71,6 +71,9 @@ pub enum EnrolmentError {
     /// call with the same key.
     #[error("{0}")]
     Waiting(String),
+    /// A sign-in was refused, because the identity of the account was revoked. That is final.
+    #[error("{0}")]
+    Revoked(String),
     /// A sign-in asked for no role. The identity, if there is one, has lost its roles.
     #[error("this account has no role; ask an administrator to add it to a group that has one")]
     NoRole,
@@ -328,6 +331,9 @@ impl Enrolment {
             }
             Failure::Refused(status) if status.metadata().contains_key(WAITING) => {
                 EnrolmentError::Waiting(status.message().to_owned())
+            }
+            Failure::Refused(status) if status.metadata().contains_key(REVOKED) => {
+                EnrolmentError::Revoked(status.message().to_owned())
             }
             Failure::Refused(status) => EnrolmentError::Refused(status.message().to_owned()),
             // Its message advises a context, which this machine does not have yet.

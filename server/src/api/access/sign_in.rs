@@ -8,11 +8,12 @@ use holdfast_core::{
     access::{Claim, SIGN_IN_PREFIX, SignIn},
 };
 use holdfast_kernel::{access::Caller, context::NodeContext, status::Reason};
+use holdfast_model::token::REVOKED;
 use holdfast_proto::{
     log::v1::{self as log, identity_change::Change},
     v1,
 };
-use tonic::Status;
+use tonic::{Status, metadata::MetadataValue};
 
 use super::{body_of, enrolment::Attempt, waiting};
 
@@ -49,7 +50,9 @@ pub(super) async fn sign_in(
         let earlier = access.roles_of(&sign_in.identity);
         Ok((sign_in.identity.to_string(), token.clone(), claim, earlier))
     });
-    let (identity, token, claim, earlier) = checked.await?;
+    let (identity, token, claim, earlier) = checked
+        .await
+        .map_err(|refusal| mark_if_revoked(refusal, attempt.context, &subject))?;
     let signed = match claim {
         _ if roles.is_empty() && (earlier.is_empty() || claim == Claim::Waits) => {
             return Ok(v1::EnrollResponse {
@@ -92,6 +95,20 @@ pub(super) async fn sign_in(
     Ok(signed.map_or_else(Default::default, |signed| {
         attempt.response(identity, roles, signed)
     }))
+}
+
+/// Lets a console tell a person that her access was removed, and not that its settings are wrong.
+fn mark_if_revoked(mut refusal: Status, context: &NodeContext, subject: &str) -> Status {
+    let is_revoked = |state: &State| {
+        let mut all = state.access().identities();
+        all.any(|(_, known)| known.subject == subject && known.revoked.is_some())
+    };
+    // Only the holder of a valid token gets this reason.
+    if Reason::NameTaken.is_of(&refusal) && context.read(is_revoked) {
+        let mark = MetadataValue::from_static("true");
+        refusal.metadata_mut().insert(REVOKED, mark);
+    }
+    refusal
 }
 
 /// Refuses to give roles or a certificate to the name of a person. The next sign-in would remove the roles, or be locked out.

@@ -5,10 +5,6 @@ mod email;
 #[cfg(feature = "alerts")]
 mod formats;
 #[cfg(feature = "alerts")]
-mod proxy;
-#[cfg(feature = "alerts")]
-mod trust;
-#[cfg(feature = "alerts")]
 mod webhook;
 
 use std::time::Duration;

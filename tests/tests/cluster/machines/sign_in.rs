@@ -141,7 +141,9 @@ async fn a_console_gets_neither_the_policy_nor_other_identities() {
     fails(access.sign_out().await, "not from a sign-in");
     admin.ok("identity revoke sso.bob --yes").await;
     for name in ["bob", "renamed"] {
-        fails(sign_in(&console, name, "idp 1", "reader").await, "revoked");
+        let refused = sign_in(&console, name, "idp 1", "reader").await;
+        assert!(matches!(refused, Err(EnrolmentError::Revoked(_))));
+        fails(refused, "revoked");
     }
     let other = admin.create("identity issue other --role admin").await;
     other.token("--sign-in --role reader").await;

@@ -1,9 +1,11 @@
 //! `kvctl console --serve`, with real providers of OpenID Connect.
 
+mod confirmation;
 mod limits;
 mod outages;
 mod people;
 mod provider;
+mod sign_out;
 mod start;
 mod tokens;
 mod vault;
@@ -91,13 +93,23 @@ impl Company {
             .arg(file);
         command.arg("--context").arg(&self.context);
         command.env("XDG_STATE_HOME", self.file(&format!("state-{index}")));
+        // A provider on loopback needs no proxy, so this invalid one does no harm.
+        command.env_remove("no_proxy").env_remove("NO_PROXY");
+        command.env(
+            "https_proxy",
+            format!("socks5://127.0.0.1:{}", self.ports[1]),
+        );
         command
     }
 
     fn serve(&self, index: usize, changes: &[(&str, &str)]) -> Served {
+        self.run(index, &mut self.command(index, changes))
+    }
+
+    fn run(&self, index: usize, command: &mut Command) -> Served {
         let log = self.file(&format!("console-{index}.log"));
         fs::write(&log, "").unwrap();
-        let process = Process::spawn(&mut self.command(index, changes), &log).unwrap();
+        let process = Process::spawn(command, &log).unwrap();
         let mut roots = RootCertStore::empty();
         let ca = CertificateDer::from_pem_file(self.file("ca.pem"));
         roots.add(ca.unwrap()).unwrap();

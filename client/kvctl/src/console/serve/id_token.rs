@@ -1,5 +1,6 @@
 //! Verifies an ID token, as OpenID Connect Core 1.0 demands in 3.1.3.7.
 
+use jiff::Timestamp;
 use jsonwebtoken::{AlgorithmFamily, DecodingKey, Validation, errors::ErrorKind, jwk::Jwk};
 use serde::Deserialize;
 use serde_json::Value as Json;
@@ -60,6 +61,40 @@ pub(super) fn verify(
     ))
 }
 
+/// Checks that the person has authenticated since the console asked for it with `max_age`.
+///
+/// A provider may omit `auth_time` only if it `has_logout`, to which the sign-out has sent the browser.
+pub(super) fn check_authentication(
+    claims: &Claims,
+    asked_at: Timestamp,
+    has_logout: bool,
+) -> Result<(), Problem> {
+    let seconds = |name| claims.get(name).and_then(Json::as_f64);
+    let Some(authenticated) = seconds("auth_time") else {
+        return if has_logout {
+            Ok(())
+        } else {
+            Err(Problem::misconfigured(
+                "Somebody has signed out in this browser, and the provider does not say whether it has asked for a \
+                 password since. Let it send the claim auth_time. Until then, sign out at the provider, and delete \
+                 the console's cookies.",
+            ))
+        };
+    };
+    // Both durations are by one clock each, so the clocks may differ.
+    let now = Timestamp::now();
+    let age = seconds("iat").unwrap_or(now.as_second() as f64) - authenticated;
+    if age <= now.duration_since(asked_at).as_secs_f64() + AUTHENTICATION_LEEWAY_SECONDS {
+        Ok(())
+    } else {
+        Err(Problem::refused(
+            "The provider has not asked for a password",
+            "Somebody has signed out in this browser, but the provider still uses an earlier sign-in. Sign out at the \
+             provider, and sign in again.",
+        ))
+    }
+}
+
 pub(super) fn invalid(why: &str) -> Problem {
     Problem::refused(
         "The sign-in is not valid",
@@ -81,4 +116,6 @@ fn check_recipient(claims: Claims, client_id: &str, nonce: &str) -> Result<Claim
     }
 }
 
+/// Covers the largest `max_age` that the console sends, and times in whole seconds.
+const AUTHENTICATION_LEEWAY_SECONDS: f64 = 10.0;
 const OTHER_AUDIENCE: &str = "It is for another audience. Check `client_id`.";

@@ -80,7 +80,7 @@ impl Account {
     }
 
     fn check_email(&self) -> Result<(), Problem> {
-        match self.claims.get("email_verified") {
+        match claim(&self.claims, "email_verified") {
             Some(verified) if *verified == false || verified == "false" => Err(Problem::refused(
                 "Your email address is not verified",
                 "Verify it in your company account, and sign in again.",
@@ -147,10 +147,21 @@ impl Account {
 
 /// Whether userinfo is not needed.
 pub(super) fn is_complete(claims: &Claims, settings: &ProviderSettings) -> bool {
-    let is_verifiable = settings.name_claim != "email" || claims.contains_key("email_verified");
+    let is_verifiable = settings.name_claim != "email" || claim(claims, "email_verified").is_some();
     is_verifiable
         && claim(claims, &settings.name_claim).is_some()
         && claim(claims, &settings.groups_claim).is_some()
+}
+
+/// Adds those of `others` that are missing or null, also inside of objects.
+pub(super) fn add_missing(claims: &mut Claims, others: Claims) {
+    for (name, other) in others {
+        match (claims.entry(name).or_insert(Json::Null), other) {
+            (Json::Object(own), Json::Object(other)) => add_missing(own, other),
+            (own @ Json::Null, other) => *own = other,
+            _ => {}
+        }
+    }
 }
 
 /// A name may contain dots, or else be a path such as `realm_access.roles`.
@@ -235,6 +246,16 @@ mod tests {
             let found = person(claims, &format!("groups_claim = '{name}'"));
             assert_eq!(found.unwrap().roles, ["helpdesk", "reader"]);
         }
+    }
+
+    #[test]
+    fn userinfo_replaces_only_missing_and_null_claims() {
+        let claims = |json: Json| json.as_object().unwrap().clone();
+        let mut own = claims(json!({ "a": null, "b": [], "realm": { "roles": null } }));
+        let userinfo = json!({ "a": 1, "b": [2], "c": 3, "realm": { "roles": [4] } });
+        add_missing(&mut own, claims(userinfo));
+        let merged = json!({ "a": 1, "b": [], "c": 3, "realm": { "roles": [4] } });
+        assert_eq!(own, claims(merged));
     }
 
     #[test]

@@ -1,10 +1,6 @@
-//! The signed-in browsers. Each has a client of its own, whose private key exists only in memory.
+//! The signed-in browsers, and their identities in the cluster.
 
-use std::{
-    net::IpAddr,
-    sync::Arc,
-    time::{Duration, Instant, SystemTime},
-};
+use std::{net::IpAddr, sync::Arc};
 
 use holdfast_client::{
     Client, ClientOptions,
@@ -12,12 +8,15 @@ use holdfast_client::{
 };
 use parking_lot::Mutex;
 
-use super::{log, person::Person, problem::Problem, settings::Settings};
+use super::{
+    log,
+    person::{Account, Person},
+    problem::Problem,
+    session::Session,
+    settings::Settings,
+};
 use crate::{
-    console::{
-        auth::{equal, random},
-        state::Console,
-    },
+    console::auth::{equal, random},
     error::CommandError,
 };
 
@@ -27,18 +26,7 @@ pub(super) struct Sessions {
     connection: Client,
     options: ClientOptions,
     /// Oldest first.
-    all: Mutex<Vec<Session>>,
-}
-
-struct Session {
-    /// The value of the cookie.
-    id: String,
-    identity: String,
-    subject: String,
-    /// Holds also if the clock is set back.
-    deadline: Instant,
-    console: Arc<Console>,
-    logout: Option<String>,
+    all: Mutex<Vec<Arc<Session>>>,
 }
 
 impl Sessions {
@@ -72,37 +60,118 @@ impl Sessions {
         }
     }
 
+    /// Fails if the account has no usable name or no role. Without a role, it also loses its sessions.
+    pub(super) async fn admit(&self, account: &Account) -> Result<Person, Problem> {
+        let provider = &self.settings.provider;
+        let roles = account.roles(provider, &self.settings.groups);
+        // Before the name is checked: a provider that withholds the groups may withhold the name too.
+        if roles.is_empty() {
+            self.remove_roles(&account.subject(provider)).await?;
+        }
+        account.person(provider, roles)
+    }
+
     /// Returns the id of the new session.
     pub(super) async fn start(
         &self,
-        person: &Person,
+        person: Person,
         logout: Option<String>,
         peer: IpAddr,
     ) -> Result<String, Problem> {
         if self.all.lock().len() >= MAX_SESSIONS {
             return Err(Problem::busy());
         }
-        let (name, subject) = (&person.name, &person.subject);
-        let enrolled = async { self.token()?.sign_in(name, subject, &person.roles).await };
-        let enrolled = enrolled.await.map_err(cluster_problem)?;
-        let session = self.open(enrolled, person, logout).await.map_err(outage)?;
+        let enrolled = self.sign_in(&person).await.map_err(cluster_problem)?;
+        let client = Client::lazy(&enrolled.context, self.options.clone()).map_err(outage)?;
+        let roles = person.roles.join(", ");
+        let opened = Session::open(
+            client,
+            enrolled.identity,
+            person,
+            logout,
+            self.settings.session,
+        );
+        let session = Arc::new(opened.await.map_err(outage)?);
         log().info(format_args!(
-            "{} has signed in from {peer}, with the roles {}",
-            session.identity,
-            person.roles.join(", ")
+            "{} has signed in from {peer}, with the roles {roles}",
+            session.identity
         ));
-        let id = session.id.clone();
-        self.all.lock().push(session);
-        let is_own = |session: &Session| session.subject == person.subject;
+        self.all.lock().push(Arc::clone(&session));
+        let is_own = |one: &Session| one.subject == session.subject;
         let count = self.all.lock().iter().filter(|one| is_own(one)).count();
         let mut oldest = 0..count.saturating_sub(MAX_SESSIONS_OF_PERSON);
         self.end_where(|one| is_own(one) && oldest.next().is_some())
             .await;
-        Ok(id)
+        Ok(session.id.clone())
+    }
+
+    /// Gives the identity of a session the person's present roles.
+    ///
+    /// They are written even if they are those of the session, because a sign-in elsewhere may have added others.
+    pub(super) async fn update_roles(
+        &self,
+        session: &Session,
+        person: Person,
+    ) -> Result<(), Problem> {
+        let has_lost_role = session
+            .roles
+            .lock()
+            .iter()
+            .any(|role| !person.roles.contains(role));
+        match self.sign_in(&person).await {
+            Ok(enrolled) => {
+                self.discard(&enrolled).await;
+                *session.roles.lock() = person.roles;
+                session.console.refresh_operator().await;
+                Ok(())
+            }
+            // A recovery key can be revealed without a quorum.
+            Err(EnrolmentError::Unavailable(_)) if !has_lost_role => Ok(()),
+            Err(error) => {
+                if has_lost_role {
+                    self.end(&session.id).await;
+                }
+                Err(cluster_problem(error))
+            }
+        }
+    }
+
+    pub(super) fn find(&self, id: &str) -> Option<Arc<Session>> {
+        let all = self.all.lock();
+        let found = all.iter().find(|one| equal(&one.id, id));
+        found.filter(|one| !one.has_expired()).cloned()
+    }
+
+    pub(super) async fn end(&self, id: &str) -> Option<Arc<Session>> {
+        self.end_where(|session| equal(&session.id, id)).await.pop()
+    }
+
+    pub(super) async fn end_all(&self) {
+        self.end_where(|_| true).await;
+    }
+
+    /// Revokes nothing, so that a running import can finish. Then the private key is gone.
+    pub(super) fn drop_expired(&self) {
+        self.all.lock().retain(|session| !session.has_expired());
+    }
+
+    async fn sign_in(&self, person: &Person) -> Result<Enrolled, EnrolmentError> {
+        let token = self.token()?;
+        token
+            .sign_in(&person.name, &person.subject, &person.roles)
+            .await
+    }
+
+    /// Revokes a certificate that no session needs, so that it does not count towards the person's limit.
+    async fn discard(&self, enrolled: &Enrolled) {
+        if let Ok(client) = Client::lazy(&enrolled.context, self.options.clone()) {
+            // Nobody else has its key.
+            let _ = client.access().sign_out().await;
+        }
     }
 
     /// Ends the account's sessions at this console. Its sessions at other consoles lose their roles.
-    pub(super) async fn remove_roles(&self, subject: &str) -> Result<(), Problem> {
+    async fn remove_roles(&self, subject: &str) -> Result<(), Problem> {
         self.end_where(|session| session.subject == subject).await;
         // The cluster finds a known account by its subject, and creates no identity without roles. Any free name will do.
         let name = random().map_err(|_| Problem::busy())?;
@@ -112,54 +181,9 @@ impl Sessions {
         }
     }
 
-    pub(super) fn console(&self, id: &str) -> Option<Arc<Console>> {
-        let all = self.all.lock();
-        let found = all.iter().find(|one| equal(&one.id, id) && one.is_valid());
-        found.map(|session| Arc::clone(&session.console))
-    }
-
-    /// Returns the address that ends the person's session at the provider.
-    pub(super) async fn end(&self, id: &str) -> Option<String> {
-        let mut ended = self.end_where(|session| equal(&session.id, id)).await;
-        ended.pop()?.logout
-    }
-
-    pub(super) async fn end_all(&self) {
-        self.end_where(|_| true).await;
-    }
-
-    /// Revokes nothing, so that a running import can finish. Then the private key is gone.
-    pub(super) fn drop_expired(&self) {
-        self.all.lock().retain(Session::is_valid);
-    }
-
-    async fn open(
-        &self,
-        enrolled: Enrolled,
-        person: &Person,
-        logout: Option<String>,
-    ) -> Result<Session, CommandError> {
-        let client = Client::lazy(&enrolled.context, self.options.clone())?;
-        let now = SystemTime::now();
-        let expiry = client.certificate_expiry().unwrap_or(now);
-        let left = expiry.duration_since(now).unwrap_or_default();
-        let length = self
-            .settings
-            .session
-            .min(left - EXPIRY_MARGIN.min(left / 2));
-        Ok(Session {
-            id: random()?,
-            identity: enrolled.identity,
-            subject: person.subject.clone(),
-            deadline: Instant::now() + length,
-            console: Arc::new(Console::connect(client, Some(now + length)).await?),
-            logout,
-        })
-    }
-
-    async fn end_where(&self, mut is_meant: impl FnMut(&Session) -> bool) -> Vec<Session> {
+    async fn end_where(&self, mut is_meant: impl FnMut(&Session) -> bool) -> Vec<Arc<Session>> {
         let ended = Vec::from_iter(self.all.lock().extract_if(.., |one| is_meant(one)));
-        futures::future::join_all(ended.iter().map(Session::revoke)).await;
+        futures::future::join_all(ended.iter().map(|session| session.sign_out())).await;
         ended
     }
 
@@ -172,26 +196,11 @@ impl Sessions {
     }
 }
 
-impl Session {
-    fn is_valid(&self) -> bool {
-        Instant::now() < self.deadline && Some(SystemTime::now()) < self.console.session_end
-    }
-
-    async fn revoke(&self) {
-        let identity = &self.identity;
-        match self.console.client.access().sign_out().await {
-            Ok(()) => log().info(format_args!("{identity} is signed out")),
-            Err(error) => log().warn(format_args!(
-                "{identity} is signed out and its private key is gone, but its certificate is not revoked: {error}"
-            )),
-        }
-    }
-}
-
 fn cluster_problem(error: EnrolmentError) -> Problem {
     match error {
         EnrolmentError::Unavailable(why) => outage(why),
         EnrolmentError::Waiting(why) => Problem::refused("Your name is taken", why),
+        EnrolmentError::Revoked(_) => Problem::revoked_account(),
         error => {
             let why = CommandError::from(error);
             Problem::misconfigured(format!("The cluster has not signed you in: {why}."))
@@ -210,5 +219,3 @@ fn outage(why: impl std::fmt::Display) -> Problem {
 
 const MAX_SESSIONS: usize = 500;
 const MAX_SESSIONS_OF_PERSON: usize = 8;
-/// Lets running requests finish before the certificate expires.
-const EXPIRY_MARGIN: Duration = Duration::from_secs(60);

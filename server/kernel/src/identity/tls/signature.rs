@@ -19,7 +19,7 @@ pub fn verify(
     verify_tls13_signature(message, certificate, signature, algorithms)
 }
 
-/// Like [`verify`], for TLS 1.2, which only the etcd port and alerts use.
+/// Like [`verify`], for TLS 1.2, which only the etcd port uses.
 pub fn verify_tls12(
     message: &[u8],
     certificate: &CertificateDer<'_>,

@@ -5,7 +5,10 @@ use std::{
     time::Duration,
 };
 
-use holdfast_client::{AlertReceiver, ReceiverKind};
+use holdfast_client::{
+    AlertReceiver, ReceiverKind,
+    internal::outbound::{Trusted, host},
+};
 use http::Uri;
 use lettre::{
     Address, Message,
@@ -23,7 +26,7 @@ use rustls::client::danger::ServerCertVerifier as _;
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio::net::UdpSocket;
 
-use super::{Undelivered, formats, proxy::host, trust::Trusted};
+use super::{Undelivered, formats};
 use crate::features::alerts::notification::Notification;
 
 /// Why a server has not taken a mailbox.

@@ -6,6 +6,7 @@ use serde_json::json;
 use super::{
     Browser, Company, SIGN_IN, Served, cookie,
     provider::{Provider, log_in, response, sign_in},
+    sign_out,
 };
 use crate::console::HTML;
 
@@ -138,6 +139,25 @@ async fn two_people_at_once_have_their_own_rights_and_names() {
     bob.expect("[role=alert]", "revoked your session");
     ann.open("parameters");
     ann.expect("td", "shop/");
+
+    every_page_tells_a_revoked_person(&company, &console, &ann).await;
+}
+
+/// The browser must be signed in as Cy.
+async fn every_page_tells_a_revoked_person(company: &Company, console: &Served, browser: &Browser) {
+    const REMOVED: &str = "Your access was removed";
+    browser.open("overview");
+    company.admin.ok("identity revoke sso.cy --yes").await;
+    browser.expect("[role=alert]", REMOVED);
+    let session = cookie(browser);
+    for page in ["", "overview", "apps", "parameters-new", "escrow", "access"] {
+        let response = console.send(&format!("GET /{page}"), &[&session], "");
+        assert_eq!(response.status(), 403, "{page}");
+        assert!(response.body.contains(REMOVED), "{page}");
+    }
+    browser.follow(SIGN_IN);
+    browser.expect("h2", REMOVED);
+    browser.expect("[role=alert]", "cannot sign in");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -184,9 +204,13 @@ async fn rights_follow_the_groups_and_end_with_the_session() {
     assert!(!may_write().await.contains("operator"));
 
     // The live page notices the end of its session.
-    browser.expect("#failure", "Your session has ended");
+    browser.expect("[role=alert]", "Your session has ended");
+    browser.expect("[role=alert] a[href='/sign-in?page=overview']", SIGN_IN);
+    browser.expect("[role=alert] button", "Sign out");
     browser.open("overview");
     browser.expect("h2", "You are not signed in");
+    sign_out::without_a_session_ends_that_of_the_provider(&browser);
+    sign_out::that_misses_the_provider_demands_a_password(&provider, &console, &browser);
 
     // The refusal lists the groups as text, and shortens a long list.
     let long = "x".repeat(5_000);
@@ -201,6 +225,8 @@ async fn rights_follow_the_groups_and_end_with_the_session() {
     assert!(console.log().contains("/Operations"));
     assert!(!console.log().contains(&long));
     browser.check_layout("served-no-role");
+    browser.expect("[role=alert] a", SIGN_IN);
+    browser.expect("[role=alert] button", "Sign out");
     assert_eq!(status(&earlier), 403);
     assert!(!company.admin.ok("grant list").await.contains("sso.bob"));
 

@@ -21,6 +21,11 @@ impl Provider {
         admin.ok("certificate issue provider --ip 127.0.0.1").await;
         let pem = admin.ok("certificate export provider --key").await;
         fs::write(company.file("provider.pem"), pem).unwrap();
+        Self::with_own_certificate(company)
+    }
+
+    /// The company's folder has `provider.pem`, with the certificate and its key.
+    pub(super) fn with_own_certificate(company: &Company) -> Self {
         let [first, second, port] = company.ports;
         let mut command = Command::new("node");
         command.arg(root().join("tests/oidc/provider.js"));
@@ -60,6 +65,8 @@ impl Provider {
 pub(super) fn response(path: &str, status: u16, body: Json) -> Json {
     json!({ "responses": { path: { "status": status, "body": body } } })
 }
+
+pub(super) const DISCOVERY: &str = "/.well-known/openid-configuration";
 
 /// Signs in as someone whom the browser does not know yet.
 pub(super) fn sign_in(browser: &Browser, console: &Served, login: &str) {

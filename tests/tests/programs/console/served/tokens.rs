@@ -72,6 +72,11 @@ async fn wrong_tokens_are_refused_and_new_signing_keys_work() {
     browser.open("/sign-in");
     browser.wait("location.pathname == '/escrow'");
 
+    // A claim that is null does not hide that of userinfo.
+    provider.set_faults(json!({ "claims": { "preferred_username": "bob", "groups": null } }));
+    browser.open("/sign-in");
+    browser.expect("h1", "Overview");
+
     drop(provider);
     let _provider = Provider::start(&company).await;
     sign_in(&browser, &console, "bob");

@@ -24,13 +24,16 @@ impl Vault {
             url: format!("http://{address}/v1"),
             agent: ureq::Agent::config_builder().proxy(None).build().into(),
         };
-        until("Vault", || vault.get("root", "secret/config"));
+        until("Vault", || {
+            vault.get("root", "secret/config")?.get("data").cloned()
+        });
         vault.post("sys/auth/userpass", json!({ "type": "userpass" }));
         vault
     }
 
     fn get(&self, token: &str, path: &str) -> Option<Json> {
         let request = self.agent.get(format!("{}/{path}", self.url));
+        let request = request.config().http_status_as_error(false).build();
         let response = request.header("x-vault-token", token).call().ok()?;
         serde_json::from_reader(response.into_body().into_reader()).ok()
     }
@@ -57,22 +60,27 @@ impl Vault {
         auth["client_token"].as_str().unwrap().to_owned()
     }
 
+    /// Returns Vault's error code, if any.
+    fn sign_in(&self, browser: &Browser, console: &Served, token: &str) -> String {
+        console.enter(browser);
+        self.authorize(browser, console, token)
+    }
+
     /// Does what Vault's login page does, which not all of its builds have.
-    fn sign_in(&self, browser: &Browser, console: &Served, token: &str) {
-        browser.open(&console.url());
-        browser.follow(SIGN_IN);
+    fn authorize(&self, browser: &Browser, console: &Served, token: &str) -> String {
         let history = json!({ "cmd": "Page.getNavigationHistory", "params": {} });
         let history = browser.post("/goog/cdp/execute", history);
         let current = &history["entries"][history["currentIndex"].as_u64().unwrap() as usize];
         let (_, query) = current["url"].as_str().unwrap().split_once('?').unwrap();
-        let answer = self
-            .get(token, &format!("{PROVIDER}/authorize?{query}"))
-            .unwrap();
-        let [code, state] = ["code", "state"].map(|name| answer[name].as_str().unwrap());
+        let answer = self.get(token, &format!("{PROVIDER}/authorize?{query}"));
+        let answer = answer.unwrap();
+        let field = |name: &str| answer[name].as_str().unwrap_or_default();
+        let [code, state, error] = ["code", "state", "error"].map(field);
         browser.open(&format!(
-            "{}/signed-in?code={code}&state={state}",
+            "{}/signed-in?code={code}&state={state}&error={error}",
             console.url()
         ));
+        error.to_owned()
     }
 }
 
@@ -135,7 +143,12 @@ async fn people_sign_in_with_vault() {
         "identity/group/name/Operations",
         json!({ "member_entity_ids": [] }),
     );
-    vault.sign_in(&bob, &console, &tokens[1]);
+    // After a sign-out, the console asks for a new login. Vault refuses `max_age=0`, but accepts a few seconds.
+    assert_eq!(vault.sign_in(&bob, &console, &tokens[1]), "invalid_request");
+    let password = json!({ "password": "password" });
+    let login = vault.post("auth/userpass/login/bob", password);
+    let token = login["auth"]["client_token"].as_str().unwrap();
+    assert_eq!(vault.authorize(&bob, &console, token), "");
     bob.expect("h2", "You have no role");
 }
 

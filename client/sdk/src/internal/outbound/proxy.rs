@@ -3,13 +3,23 @@
 use http::Uri;
 use hyper_util::client::proxy::matcher::Matcher;
 
+use super::is_https;
+
+/// Names the variable, but not its value, which may contain a password.
+#[derive(Debug, thiserror::Error)]
+#[error("{0} is not an HTTP proxy; write http://HOST:PORT, or list the host in NO_PROXY")]
+pub struct InvalidProxy(&'static str);
+
 /// The proxy for `url`, if it needs one.
-///
+pub fn from_environment(url: &Uri) -> Result<Option<Uri>, InvalidProxy> {
+    choose(url, |name| std::env::var(name).ok())
+}
+
 /// [`Matcher::from_env`] would prefer upper case, read `HTTP_PROXY`, and bypass a proxy whose URL is invalid.
-pub(super) fn choose(
+fn choose(
     url: &Uri,
     variable: impl Fn(&str) -> Option<String>,
-) -> Result<Option<Uri>, String> {
+) -> Result<Option<Uri>, InvalidProxy> {
     let first = |names: &[&'static str]| {
         let mut set = names
             .iter()
@@ -33,19 +43,8 @@ pub(super) fn choose(
     let proxy: Uri = proxy.parse().unwrap_or_default();
     match proxy.scheme_str() {
         Some("http" | "https") => Ok(Some(proxy)),
-        _ => Err(format!(
-            "{name} of the node is not an HTTP proxy; write http://HOST:PORT, or list the receiver in NO_PROXY"
-        )),
+        _ => Err(InvalidProxy(name)),
     }
-}
-
-/// Without the brackets of an IPv6 address.
-pub(super) fn host(url: &Uri) -> &str {
-    url.host().unwrap_or_default().trim_matches(['[', ']'])
-}
-
-pub(super) fn is_https(url: &Uri) -> bool {
-    url.scheme_str() == Some("https")
 }
 
 fn is_listed(url: &Uri, list: &str) -> bool {
@@ -60,14 +59,14 @@ fn is_listed(url: &Uri, list: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use super::{super::host, *};
 
     fn chosen(url: &str, environment: &str) -> Result<String, String> {
         let variable = |name: &str| {
             let mut all = environment.split(' ').filter_map(|one| one.split_once('='));
             Some(all.find(|one| one.0 == name)?.1.to_owned())
         };
-        let proxy = choose(&url.parse().unwrap(), variable)?;
+        let proxy = choose(&url.parse().unwrap(), variable).map_err(|error| error.to_string())?;
         Ok(host(&proxy.unwrap_or_default()).to_owned())
     }
 

@@ -1,32 +1,34 @@
-//! Verifies the certificates of receivers.
+//! Verifies the certificates of servers outside the cluster.
 
 use std::sync::Arc;
 
-use holdfast_kernel::identity::tls::{provider, signature};
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
     client::{
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
         verify_server_cert_signed_by_trust_anchor, verify_server_name,
     },
+    crypto::{verify_tls12_signature, verify_tls13_signature},
     server::ParsedCertificate,
 };
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
+use crate::transport::tls::provider;
+
 /// Accepts these certificates, and those that they have issued. rustls alone refuses the usual self-signed certificate,
 /// because it is marked as a CA.
 #[derive(Debug)]
-pub(super) struct Trusted(Vec<CertificateDer<'static>>);
+pub struct Trusted(Vec<CertificateDer<'static>>);
 
 impl Trusted {
     /// The configured certificates, or else those of the system.
-    pub(super) async fn new(configured: Option<Vec<CertificateDer<'static>>>) -> Self {
+    pub async fn new(configured: Option<Vec<CertificateDer<'static>>>) -> Self {
         let load = || configured.unwrap_or_else(|| rustls_native_certs::load_native_certs().certs);
         Self(tokio::task::spawn_blocking(load).await.unwrap_or_default())
     }
 
     pub(super) fn into_config(self) -> Arc<ClientConfig> {
-        let builder = ClientConfig::builder_with_provider(provider())
+        let builder = ClientConfig::builder_with_provider(Arc::new(provider()))
             .with_safe_default_protocol_versions()
             .expect("the provider supports the default versions")
             .dangerous()
@@ -69,7 +71,8 @@ impl ServerCertVerifier for Trusted {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        signature::verify_tls12(message, certificate, signed)
+        let algorithms = provider().signature_verification_algorithms;
+        verify_tls12_signature(message, certificate, signed, &algorithms)
     }
 
     fn verify_tls13_signature(
@@ -78,11 +81,14 @@ impl ServerCertVerifier for Trusted {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        signature::verify(message, certificate, signed)
+        let algorithms = provider().signature_verification_algorithms;
+        verify_tls13_signature(message, certificate, signed, &algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        signature::schemes()
+        provider()
+            .signature_verification_algorithms
+            .supported_schemes()
     }
 }
 
