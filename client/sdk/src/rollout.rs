@@ -231,6 +231,10 @@ impl RolloutsClient {
             let Ok(list) = Key::new(instances_key(&text[..end])) else {
                 continue;
             };
+            let access = self.client.access();
+            if access.refuses_to_read(KeyRange::single(&list)).await {
+                break;
+            }
             match self.client.get(list).await {
                 Ok(Some(Found {
                     entry:

@@ -318,6 +318,12 @@ impl AccessClient {
         })
     }
 
+    /// Whether a read is known to be denied. Unlike the denied read, asking leaves no record in the audit log.
+    pub(crate) async fn refuses_to_read(&self, range: KeyRange) -> bool {
+        let decision = self.can("", Capability::Read, Some(range)).await;
+        decision.is_ok_and(|decision| !decision.allowed)
+    }
+
     /// Returns the parts of a range in which this client has a capability, in order. The client can
     /// request each part as a whole.
     pub async fn allowed(

@@ -95,11 +95,15 @@ impl Client {
         let above = groups.map(|(end, _)| format!("{}@", &key[..end]));
         let mut entries = Vec::new();
         for prefix in above.chain([format!("{key}/")]) {
+            let range = KeyRange::prefix(prefix);
+            if self.access().refuses_to_read(range.clone()).await {
+                continue;
+            }
             let options = RangeOptions {
                 revision: Revision::new(revision),
                 ..RangeOptions::default()
             };
-            match self.range_all(KeyRange::prefix(prefix), options).await {
+            match self.range_all(range, options).await {
                 Ok(page) => entries.extend(page.entries),
                 Err(ReadError::Denied { .. }) => {}
                 Err(error) => return Err(error),
