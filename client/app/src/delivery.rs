@@ -16,8 +16,9 @@ pub(crate) async fn obstacle_to_trial(app: &App) -> Result<Option<&'static str>,
                 tokio::time::sleep(POLL_INTERVAL).await
             }
             activity @ (Activity::Moving | Activity::Starting) => {
+                let option = app.option_advice(", or add --now");
                 return Err(AppError::Invalid(format!(
-                    "the service is still {activity}, so no node can try the files; nothing was published. Wait for it, or add --now"
+                    "the service is still {activity}, so no node can try the files; nothing was published. Wait for it{option}"
                 )));
             }
             // A service that is down may be waiting for these files.

@@ -21,6 +21,8 @@ pub struct Publication {
     pub note: Option<String>,
     /// Whether to only name the changes.
     pub is_dry_run: bool,
+    /// The revision of the stored files that the author has reviewed. Any other one is a conflict.
+    pub replaces: Option<u64>,
 }
 
 /// What a publication has done.
@@ -72,6 +74,7 @@ impl Default for Publication {
             restarts: false,
             note: None,
             is_dry_run: false,
+            replaces: None,
         }
     }
 }
@@ -87,6 +90,9 @@ impl Publication {
         origin: String,
         tell: Listener<'_>,
     ) -> Result<Published, AppError> {
+        if self.replaces.is_some_and(|it| it != stored.written) {
+            return Err(AppError::Conflict);
+        }
         let (name, note) = (app.name(), self.note.clone().unwrap_or(origin));
         let definition = app.definition().await?;
         let changes = self.prepare(app, &definition, stored, &mut manifest, tell)?;
@@ -99,8 +105,9 @@ impl Publication {
             return Ok(published(Outcome::DryRun));
         }
         require(!stored.is_rolling_out || self.trial.is_none(), || {
+            let option = app.option_advice(", or add --now, which reverts it");
             format!(
-                "another change of {name} is being tried; nothing was published. Wait for it, or add --now, which reverts it"
+                "another change of {name} is being tried; nothing was published. Wait for it{option}"
             )
         })?;
         let is_new = !manifest.is_same(&stored.manifest);
@@ -111,7 +118,7 @@ impl Publication {
         };
         app.upload(stored, &mut manifest, contents).await?;
         if !is_new && manifest.contents == stored.manifest.contents {
-            return Ok(published(unchanged(&definition, tell)));
+            return Ok(published(unchanged(app, &definition, tell)));
         }
         let result = match trial.filter(|_| obstacle.is_none()) {
             Some(wait) => {
@@ -136,7 +143,7 @@ impl Publication {
                 let same = now.manifest.clone();
                 return Box::pin(self.publish(app, &now, same, contents, note, tell)).await;
             }
-            return Ok(published(unchanged(&definition, tell)));
+            return Ok(published(unchanged(app, &definition, tell)));
         }
         let result = result?;
         if let Err(error) = app.collect(&[&stored.manifest]).await {
@@ -196,12 +203,15 @@ impl Publication {
                     .within(&Scope::of_path(Path::new("/"), path));
                 manifest.entries.extend(later.entries);
                 let (name, path) = (app.name(), crate::windows_path::shown(path));
+                let removal =
+                    format!("; `kvctl app set {name} --remove-path PATH` leaves it to each node");
                 tell(Progress::Warning(format!(
-                    "{path} was added later, and stays as it is; `kvctl app set {name} --remove-path PATH` leaves it to each node"
+                    "{path} was added later, and stays as it is{}",
+                    app.option_advice(&removal)
                 )));
             }
         }
-        let origin = format!("rolled back to revision {revision}");
+        let origin = format!("rolled back to revision {}", earlier.written);
         self.publish(app, &stored, manifest, &contents, origin, tell)
             .await
     }
@@ -247,13 +257,14 @@ impl Publication {
     }
 }
 
-fn unchanged(definition: &Definition, tell: Listener<'_>) -> Outcome {
+fn unchanged(app: &App, definition: &Definition, tell: Listener<'_>) -> Outcome {
     tell(Progress::Info(
         "the store has these files already; nothing was published".to_owned(),
     ));
     if definition.capture {
-        let why = "the agent publishes local changes without a reload on their node; if you have edited files, reload the service there, or add --restart";
-        tell(Progress::Warning(why.to_owned()));
+        let why = "the agent publishes local changes without a reload on their node; if you have edited files, reload the service there";
+        let option = app.option_advice(", or add --restart");
+        tell(Progress::Warning(format!("{why}{option}")));
     }
     Outcome::Unchanged
 }
@@ -293,8 +304,9 @@ async fn confirm(
         if let Some((path, _)) = changes.iter().find(is_replaced) {
             return Err(AppError::Invalid(format!(
                 "the service has saved {} again, which has replaced your change. `kvctl app history {name}` shows both revisions. \
-                 Repeat the change with --restart, or make it in the service",
-                shown(path)
+                 Make the change in the service{}",
+                shown(path),
+                app.option_advice(", or repeat it with --restart")
             )));
         }
     }
@@ -307,6 +319,7 @@ fn describe(loaded: Loaded, app: &App, definition: &Definition) -> String {
     } else {
         String::new()
     };
+    let how = app.option_advice(&how);
     match loaded {
         Loaded::Started => "the service has started with the files".to_owned(),
         Loaded::Checked => "the files were checked and reloaded".to_owned(),

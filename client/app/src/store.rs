@@ -20,6 +20,8 @@ pub struct App {
     name: AppName,
     /// For the audit log.
     reason: String,
+    /// Whether the reader of its messages can add options to a command.
+    has_command_line: bool,
 }
 
 /// The stored files at one revision.
@@ -42,7 +44,20 @@ impl App {
             client: client.clone(),
             name: name.clone(),
             reason: reason.to_owned(),
+            has_command_line: true,
         }
+    }
+
+    /// For the console, whose messages name no options of `kvctl`.
+    #[must_use]
+    pub fn without_command_line(mut self) -> Self {
+        self.has_command_line = false;
+        self
+    }
+
+    /// The end of a message that names an option, or nothing if its reader has no command line.
+    pub fn option_advice<'a>(&self, advice: &'a str) -> &'a str {
+        if self.has_command_line { advice } else { "" }
     }
 
     /// The names of the apps that the caller may list.
@@ -112,7 +127,8 @@ impl App {
         Ok(files)
     }
 
-    async fn files_without_manifest(&self) -> Result<Files, AppError> {
+    /// The revision of the current files, and whether others are being tried. It reveals nothing.
+    pub async fn files_without_manifest(&self) -> Result<Files, AppError> {
         let (key, staged) = (self.name.manifest_key(), self.name.staged_key());
         // The manifest, and that of a rollout.
         let range = KeyRange::prefix(key.to_bytes());
@@ -150,7 +166,7 @@ impl App {
         };
         Ok(Files {
             manifest: Manifest::read(&revealed.secret)?,
-            written: revision,
+            written: revealed.entry.modified.get(),
             revision,
             is_rolling_out: false,
         })
@@ -235,8 +251,9 @@ impl App {
                 None => Vec::new().into(),
             };
             require(digest(content.expose()) == wanted, || {
+                let how = self.option_advice(", with `kvctl app push --force`");
                 format!(
-                    "the stored content of {path} is damaged; use `kvctl app push --force` on a node that has it"
+                    "the stored content of {path} is damaged; push it again on a node that has it{how}"
                 )
             })?;
             contents.insert(wanted.to_owned(), content.expose().clone().into());
@@ -266,9 +283,8 @@ impl App {
         for (path, digest, _) in manifest.files().filter(|(.., size)| *size > 0) {
             if needed.insert(digest.to_owned()) && !names.contains_key(digest) {
                 let missing = || {
-                    format!(
-                        "the store has lost the content of {path}; use `kvctl app push --force`"
-                    )
+                    let how = self.option_advice(", with `kvctl app push --force`");
+                    format!("the store has lost the content of {path}; push it again{how}")
                 };
                 let content = contents
                     .get(digest)

@@ -4,8 +4,8 @@
 //! * `launch`: opens the browser. `auth`: decides which requests are the operator's.
 //! * `server`: headers, sign-in and assets. `request`: the fields of a request.
 //! * `pages`: one module for each page. `view`: the HTML that they share.
-//! * `state`: what outlives a request, with `operator` (the navigation), `monitor` (health and traffic) and `pending`
-//!   (results between two requests).
+//! * `state`: what outlives a request, with `operator` (the navigation), `monitor` (health and traffic), `pending`
+//!   (results between two requests) and `progress` (actions that are still running).
 //! * `scan`: reads a bounded part of any number of keys.
 //!
 //! Invariants:
@@ -14,20 +14,26 @@
 //! 3. A secret's value appears only in the response to `reveal`, which is not a page.
 //! 4. A `GET` changes nothing in the cluster.
 //! 5. A page uses only its `Console` and its request: no global state, and no file of this machine.
+//! 6. A page is current as a whole, or says since when it is not: `currency`, and `assets/refresh.js`.
+//! 7. A button acts on the state that its page has shown, once: `shown`, and `assets/action.js`.
+//! 8. A page takes names as people type them, and as the store matches them: `names`.
 
 mod auth;
+mod currency;
 mod download;
 mod launch;
 mod monitor;
+mod names;
 mod operator;
 mod pages;
 mod pending;
+mod progress;
 mod request;
 mod rights;
 mod scan;
-mod seen_rollout;
 mod serve;
 mod server;
+mod shown;
 mod state;
 mod view;
 

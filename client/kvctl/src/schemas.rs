@@ -118,12 +118,12 @@ impl Schemas {
 }
 
 /// Warns about the schemas and the rules of records that a write would break. `None` deletes a key. Finds
-/// none if the caller may not read the keys, or the node is too old.
+/// none if the caller may not read the keys, or the node is too old. Returns whether it has found any.
 pub(crate) async fn warn_about_refused<'a>(
     output: &Output,
     client: &Client,
     changes: impl IntoIterator<Item = (&'a Key, Option<&'a Value>)>,
-) {
+) -> bool {
     let mut batches = vec![(Transaction::new(), 0)];
     for (key, value) in changes {
         let (batch, bytes) = batches.pop().unwrap_or_default();
@@ -144,23 +144,34 @@ pub(crate) async fn warn_about_refused<'a>(
         };
         batches.push((batch.then(operation), bytes + size));
     }
+    let mut is_refused = false;
     for (batch, _) in batches
         .into_iter()
         .filter(|(batch, _)| batch.operations() > 0)
     {
         for problem in client.preview(batch).await.unwrap_or_default() {
             output.warn(format_args!("this would be refused: {problem}"));
+            is_refused = true;
         }
     }
+    is_refused
+}
+
+/// What an approval would meet.
+pub(crate) struct ApprovalOutlook {
+    /// Whether it is known to fail.
+    pub(crate) is_refused: bool,
+    /// The result of [`crate::remarks::warn_before`].
+    pub(crate) rollout: u64,
 }
 
 /// Like [`warn_about_refused`], for the keys of a proposal. Also names those that have changed since.
-/// Returns the result of [`crate::remarks::warn_before`].
 pub(crate) async fn warn_about_proposal(
     output: &Output,
     client: &Client,
     change: &ProposedChange,
-) -> u64 {
+) -> ApprovalOutlook {
+    let mut has_changed = false;
     for proposed in &change.keys {
         if let Ok(present) = client.get(proposed.key.as_str()).await
             && present.map_or(0, |found| found.entry.modified.get()) != proposed.replaces
@@ -169,6 +180,7 @@ pub(crate) async fn warn_about_proposal(
                 "{} has changed since it was proposed, so the proposal cannot be approved",
                 proposed.key
             ));
+            has_changed = true;
         }
     }
     let keys = change.keys.iter();
@@ -181,13 +193,12 @@ pub(crate) async fn warn_about_proposal(
         Vec::from_iter(keys.iter().map(|(key, _)| key)),
     )
     .await;
-    warn_about_refused(
-        output,
-        client,
-        keys.iter().map(|(key, value)| (key, value.as_ref())),
-    )
-    .await;
-    rollout
+    let values = keys.iter().map(|(key, value)| (key, value.as_ref()));
+    let breaks_rules = warn_about_refused(output, client, values).await;
+    ApprovalOutlook {
+        is_refused: has_changed || breaks_rules,
+        rollout,
+    }
 }
 
 impl Expectation<'_> {

@@ -3,12 +3,15 @@
 mod administration;
 mod apps;
 pub(crate) mod browser;
+mod buttons;
 mod changes;
+mod currency;
 mod evidence;
 mod forms;
 mod help_desk;
 mod http;
 mod imports;
+mod names;
 mod overview;
 mod parameters;
 pub(crate) mod safe_defaults;

@@ -8,7 +8,7 @@ use std::{
     process::Stdio,
 };
 
-use holdfast_os::interactive;
+use holdfast_os::{Start as _, interactive};
 use maud::{DOCTYPE, html};
 use tempfile::TempPath;
 use tokio::process::Command;
@@ -35,7 +35,7 @@ pub(super) fn open(origin: &str, token: &str) -> Result<TempPath, CommandError> 
         .stderr(Stdio::null());
     // Ctrl-c must not close the operator's other tabs.
     interactive::detach(&mut command);
-    command.spawn().map_err(failed)?;
+    command.start().map_err(failed)?;
     Ok(file)
 }
 

@@ -7,6 +7,8 @@ use std::{
 
 use holdfast_client::{ClusterHealth, ReadError, Traffic};
 
+use crate::command::cluster::status::is_reduced;
+
 pub(super) struct Monitor {
     pub(super) health: ClusterHealth,
     pub(super) received: Instant,
@@ -38,6 +40,11 @@ impl Monitor {
         let is_late = self.received.elapsed() > MAX_AGE;
         let late = || is_late.then(|| "the cluster has not answered for a while".to_owned());
         self.failure.clone().or_else(late)
+    }
+
+    /// Whether the report says nothing, because the operator has no role.
+    pub(super) fn has_no_role(&self) -> bool {
+        self.failure.is_none() && is_reduced(&self.health.status)
     }
 
     pub(super) fn record(&mut self, health: Result<ClusterHealth, ReadError>) {

@@ -13,6 +13,8 @@ mod overview;
 mod parameters;
 mod secrets;
 
+use std::time::SystemTime;
+
 use axum::{
     extract,
     http::{Method, StatusCode},
@@ -23,9 +25,11 @@ use maud::{Markup, html};
 
 use self::parameters::{detail, edit, encrypt, history, import, tree};
 use super::{
+    currency::Currency,
+    progress::Progress,
     request::{Link, Request},
     state::Console,
-    view::{Tone, layout, outage_mark},
+    view::{Tone, layout},
 };
 use crate::error::{CommandError, Exit};
 
@@ -37,6 +41,8 @@ enum Reply {
     },
     /// The result of an action, shown on another page, so that reloading does not repeat the action.
     Done(Link, Markup),
+    /// An action that continues, and the live page that shows its progress.
+    Running(Link, Progress),
     Other(Response),
 }
 
@@ -94,7 +100,7 @@ fn status_and_title(error: &CommandError) -> (StatusCode, &'static str) {
 
 /// Answers a request of the operator.
 pub(super) async fn respond(console: &Console, page: &str, request: extract::Request) -> Response {
-    let method = request.method().clone();
+    let (method, read_at) = (request.method().clone(), SystemTime::now());
     let (outcome, request) = match Request::read(request, MAX_REQUEST_BYTES).await {
         Ok(request) => (
             route(console, method.as_str(), page, &request).await,
@@ -110,20 +116,46 @@ pub(super) async fn respond(console: &Console, page: &str, request: extract::Req
         } => {
             let done = request.required("done").ok();
             let result = done.and_then(|id| console.results.take(id));
-            let may_recover = method == Method::GET && status.is_server_error();
-            let content = html! { (result.unwrap_or_default()) (content) @if may_recover { (outage_mark()) } };
-            (status, layout::page(console, page, &title, content)).into_response()
+            let running = request.required("running").ok();
+            let running = running.filter(|_| status.is_success());
+            let progress = running.and_then(|id| console.running.get(id));
+            let page = layout::Page {
+                name: page,
+                title: &title,
+                currency: Currency::of(&method, page, status),
+                read_at,
+                has_address: method == Method::GET,
+                result: result.unwrap_or_default(),
+                content: html! { @if let Some(progress) = progress { (progress.show()) } (content) },
+            };
+            (status, layout::page(console, &page)).into_response()
         }
         Reply::Done(link, result) => {
-            let link = link.with("done", console.results.insert(result).to_string());
-            if request.is_from_script() {
-                link.to_string().into_response()
-            } else {
-                Redirect::to(&link.to_string()).into_response()
-            }
+            let id = console.results.insert(result);
+            lead_to(&link.with("done", id.to_string()), &request)
+        }
+        Reply::Running(link, progress) => {
+            let id = console.running.insert(progress);
+            lead_to(&link.with("running", id.to_string()), &request)
         }
         Reply::Other(response) => response,
     }
+}
+
+fn lead_to(link: &Link, request: &Request) -> Response {
+    if request.is_from_script() {
+        link.to_string().into_response()
+    } else {
+        Redirect::to(&link.to_string()).into_response()
+    }
+}
+
+/// The cluster tells such an identity nothing, which must not look like an empty and healthy cluster.
+fn without_role() -> Reply {
+    let message = Tone::Bad.message(
+        "You have no role, so the state of the cluster is unknown to you. Ask an administrator to grant you one.",
+    );
+    Reply::with_status(StatusCode::FORBIDDEN, "You have no role", message)
 }
 
 /// A name starts with its section of the navigation. It has no slash, so all links can be relative.
@@ -131,11 +163,13 @@ async fn route(console: &Console, method: &str, page: &str, request: &Request) -
     // Boxing keeps the compiler from merging all pages into one state machine.
     let reply = match (method, page) {
         ("GET", "") => return Ok(Reply::redirect(&Link::to(console.home()))),
+        ("GET", _) if console.monitor.lock().has_no_role() => return Ok(without_role()),
         ("GET", "overview") => return Ok(overview::show(console)),
         ("GET", "apps" | "services") => apps::list(console).boxed(),
         ("GET", "apps-show" | "services-show") => apps::detail::show(console, request).boxed(),
         ("POST", "apps-reveal") => apps::files::reveal(console, request).boxed(),
-        ("POST", "apps-rollback") => apps::history::roll_back(console, request).boxed(),
+        ("GET", "apps-rollback") => apps::rollback::review(console, request).boxed(),
+        ("POST", "apps-rollback") => apps::rollback::start(console, request).boxed(),
         ("POST", "services-show") => apps::failover::control(console, request).boxed(),
         ("GET", "parameters") => tree::show(console, request).boxed(),
         ("GET", "parameters-key") => detail::show(console, request).boxed(),
@@ -157,7 +191,8 @@ async fn route(console: &Console, method: &str, page: &str, request: &Request) -
         ("POST", "changes-approve") => changes::proposal::approve(console, request).boxed(),
         ("POST", "changes-reject") => changes::proposal::reject(console, request).boxed(),
         ("GET", "changes-rollout") => changes::rollout::show(console, request).boxed(),
-        ("POST", "changes-rollout") => changes::rollout::control(console, request).boxed(),
+        ("GET", "changes-revert") => changes::control::review(console, request).boxed(),
+        ("POST", "changes-rollout") => changes::control::apply(console, request).boxed(),
         ("GET", "secrets") => secrets::list(console, request).boxed(),
         ("GET", "secrets-key") => secrets::show(console, request).boxed(),
         ("GET", "secrets-new") => return Ok(secrets::write::create(request)),

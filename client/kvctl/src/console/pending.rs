@@ -35,6 +35,14 @@ impl<T> Pending<T> {
     pub(super) fn take(&self, id: u64) -> Option<T> {
         self.items.lock().remove(&id)
     }
+
+    /// Leaves the item for further requests.
+    pub(super) fn get(&self, id: u64) -> Option<T>
+    where
+        T: Clone,
+    {
+        self.items.lock().get(&id).cloned()
+    }
 }
 
 const MAX_ITEMS: usize = 4;

@@ -10,6 +10,7 @@ use axum::{
 use holdfast_client::{Key, Revision};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode, percent_encode};
 
+use super::names::trimmed_key;
 use crate::error::CommandError;
 
 /// The fields of the query and of a posted form. A missing field is empty.
@@ -39,7 +40,20 @@ impl Request {
         };
         let mut fields = Self::of_query(&head.uri).fields;
         fields.extend(decode(&form));
-        Ok(Self { fields, file })
+        let mut request = Self { fields, file };
+        request.trim_typed_names();
+        Ok(request)
+    }
+
+    /// A link names a key exactly. A form in which people type one has the field `typed`.
+    fn trim_typed_names(&mut self) {
+        if self.bytes("typed").is_empty() {
+            return;
+        }
+        for name in ["key", "prefix", "search"] {
+            let trimmed = trimmed_key(&self.text(name));
+            self.fields.insert(name.into(), trimmed.into());
+        }
     }
 
     pub(super) fn of_query(uri: &Uri) -> Self {
@@ -84,6 +98,11 @@ impl Request {
     /// Whether the script has sent it, and not the browser, which would show the response as a page.
     pub(super) fn is_from_script(&self) -> bool {
         !self.bytes("script").is_empty()
+    }
+
+    /// Whether the script asks again for a page that is open.
+    pub(super) fn is_refresh(&self) -> bool {
+        !self.bytes("refresh").is_empty()
     }
 
     /// The text of a text area. Browsers send every line break of a form as CRLF.

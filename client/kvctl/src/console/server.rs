@@ -30,6 +30,12 @@ pub(super) fn asset(path: &str) -> Option<Response> {
     let (kind, text) = match path {
         "/console.css" => ("text/css", include_str!("assets/console.css")),
         "/console.js" => ("text/javascript", include_str!("assets/console.js")),
+        "/action.js" => ("text/javascript", include_str!("assets/action.js")),
+        "/merge.js" => ("text/javascript", include_str!("assets/merge.js")),
+        "/page.js" => ("text/javascript", include_str!("assets/page.js")),
+        "/refresh.js" => ("text/javascript", include_str!("assets/refresh.js")),
+        "/reveal.js" => ("text/javascript", include_str!("assets/reveal.js")),
+        "/confirm.js" => ("text/javascript", include_str!("assets/confirm.js")),
         "/icon.svg" => ("image/svg+xml", include_str!("assets/icon.svg")),
         _ => return None,
     };

@@ -1,10 +1,12 @@
 //! What the requests of one person share. A served console has one of these for each session.
 
 use std::{
+    collections::BTreeMap,
     sync::Arc,
     time::{Duration, Instant, SystemTime},
 };
 
+use holdfast_app::{AppName, Manifest};
 use holdfast_client::{
     Capability, Client, Key, KeyRange,
     formats::{ImportPlan, Wanted},
@@ -16,6 +18,7 @@ use super::{
     monitor::Monitor,
     operator::{Operator, section_of},
     pending::Pending,
+    progress::Progress,
 };
 use crate::error::CommandError;
 
@@ -27,12 +30,22 @@ pub(super) struct DryRun {
     pub(super) plan: ImportPlan,
 }
 
+/// The names of an app's files at one revision, or why they cannot be read.
+pub(super) struct ListedFiles {
+    pub(super) written: u64,
+    pub(super) manifest: Result<Manifest, String>,
+}
+
 pub(super) struct Console {
     pub(super) client: Client,
     pub(super) monitor: Mutex<Monitor>,
     pub(super) operator: Mutex<Operator>,
     /// Results of actions, for the page that follows the redirect.
     pub(super) results: Pending<Markup>,
+    /// Actions that have outlasted their requests.
+    pub(super) running: Pending<Progress>,
+    /// Listing the files of an app is a reveal, and the audit log would record each refresh.
+    pub(super) listed_files: Mutex<BTreeMap<AppName, Arc<ListedFiles>>>,
     /// Imports that the operator has seen and may confirm.
     pub(super) dry_runs: Pending<DryRun>,
     /// `None` in a console on loopback.
@@ -54,6 +67,8 @@ impl Console {
             monitor: Mutex::new(Monitor::new(health)),
             operator: Mutex::default(),
             results: Pending::new(),
+            running: Pending::new(),
+            listed_files: Mutex::default(),
             dry_runs: Pending::new(),
             session_end,
             operator_asked: Mutex::new(Instant::now()),
@@ -95,7 +110,8 @@ impl Console {
     /// Instead of [`Self::keep_current`], so that idle sessions cause no requests.
     pub(super) async fn refresh_for(self: &Arc<Self>, page: &str) {
         let shows_health = matches!(section_of(page), "" | "overview" | "apps" | "audit");
-        if shows_health && self.monitor.lock().received.elapsed() > HEALTH_INTERVAL / 2 {
+        let needs_health = shows_health || self.monitor.lock().has_no_role();
+        if needs_health && self.monitor.lock().received.elapsed() > HEALTH_INTERVAL / 2 {
             self.refresh_health().await;
         }
         let mut asked = self.operator_asked.lock();

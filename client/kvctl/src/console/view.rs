@@ -87,9 +87,9 @@ pub(super) fn warnings(output: Output) -> Markup {
     }
 }
 
-/// Makes the script load a page again when the cluster can give all of it.
-pub(super) fn outage_mark() -> Markup {
-    html! { span id="outage" hidden {} }
+/// Marks a form in which people type a key, a prefix or a search, so that blanks around them are dropped.
+pub(super) fn typed_mark() -> Markup {
+    html! { input type="hidden" name="typed" value="yes"; }
 }
 
 /// A labelled text field.

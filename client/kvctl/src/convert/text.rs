@@ -16,6 +16,13 @@ pub(crate) fn escape_lines(text: &str) -> String {
     escape_except(text, |rest| usize::from(rest.starts_with('\n')))
 }
 
+/// Escapes control characters other than tabs and the ends of lines, for the content of a file.
+pub(crate) fn escape_file(text: &str) -> String {
+    escape_except(text, |rest| {
+        usize::from(rest.starts_with(['\n', '\t']) || rest.starts_with("\r\n"))
+    })
+}
+
 /// Escapes control characters other than tabs and colours, for a formatted line.
 pub(crate) fn escape_line(text: &str) -> String {
     escape_except(text, |rest| {

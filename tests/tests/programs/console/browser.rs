@@ -71,6 +71,40 @@ impl Browser {
         );
     }
 
+    /// Clicks a button twice, with the pause of a person.
+    pub(crate) fn double_click(&self, text: &str) {
+        let path = format!("//button[normalize-space()='{text}']");
+        self.element("xpath", &path);
+        let center = self.evaluate(&format!(
+            "(button => (button.scrollIntoView({{ block: 'center' }}), button.getBoundingClientRect().toJSON()))\
+             (document.evaluate({}, document).iterateNext())",
+            json!(path)
+        ));
+        let [x, y] = ["x", "y"].map(|axis| center[axis].as_f64().unwrap() as i64 + 5);
+        let [down, up] = ["pointerDown", "pointerUp"].map(|it| json!({ "type": it, "button": 0 }));
+        let pause = json!({ "type": "pause", "duration": 200 });
+        let actions = json!([{ "type": "pointerMove", "x": x, "y": y }, down, up, pause, down, up]);
+        let mouse = json!({ "type": "pointer", "id": "mouse", "actions": actions });
+        self.post("/actions", json!({ "actions": [mouse] }));
+    }
+
+    /// Waits until a live page has been refreshed with a state that is newer than this call.
+    pub(crate) fn await_refresh(&self) {
+        for _ in 0..2 {
+            self.evaluate("document.getElementById('title').className = 'old'");
+            self.wait("!document.querySelector('#title.old')");
+        }
+    }
+
+    /// Keeps the page as it is, like one whose next refresh has yet to come.
+    pub(crate) fn hold_refresh(&self) {
+        self.evaluate(
+            "(send => void (window.fetch = (url, options) => url.includes('refresh=') ? \
+             new Promise(() => (window.isHeld = true)) : send(url, options)))(window.fetch)",
+        );
+        self.wait("window.isHeld");
+    }
+
     /// Clicks, and waits for the next page.
     pub(crate) fn follow(&self, text: &str) {
         self.evaluate("window.isPrevious = true");

@@ -72,14 +72,15 @@ async fn proposals_are_decided_and_rollouts_are_controlled() {
     let rollout_page = browser.evaluate("location.href");
     readers_get_no_buttons_and_cause_no_denials(&subject).await;
     browser.open(rollout_page.as_str().unwrap());
-    for (action, state) in [
-        ("Pause", "paused"),
-        ("Resume", "running"),
-        ("Revert", "reverted"),
-    ] {
+    for (action, state) in [("Pause", "paused"), ("Resume", "running")] {
         browser.follow(action);
         browser.expect("#progress .badge", state);
     }
+    browser.follow("Revert");
+    browser.expect("main", "return to the previous ones: web1");
+    browser.check_layout("revert");
+    browser.follow("Revert");
+    browser.expect("#progress .badge", "reverted");
     wait::until_true("the old value", TIMEOUT, || {
         service.load()["timeout"] == "45"
     })

@@ -2,11 +2,19 @@
 
 use std::{fs, os::unix::fs::FileExt as _, process::Command, time::Duration};
 
-use holdfast_client::{Key, NewRollout, Report, ReportItem, Subject as Reported};
+use holdfast_client::{Client, Config, Key, NewRollout, Report, ReportItem, Subject as Reported};
 use holdfast_tests::{harness::cluster::succeed, operator::Operator};
 use serde_json::Value as Json;
 
 use super::{Subject, TIMEOUT, until, wait};
+
+/// A rollout needs a service that reports.
+pub(super) async fn reporting_service(client: &Client) -> Config<Json> {
+    let service = client.config("shop/").open().await.unwrap();
+    let reported = || async { client.fleet().list("shop/").await.ok()?.entries.pop() };
+    wait::until("its report", TIMEOUT, reported).await.unwrap();
+    service
+}
 
 pub(super) fn rollout(key: &str, value: i64) -> NewRollout {
     NewRollout {

@@ -18,7 +18,7 @@ async fn a_secret_is_written_and_replaced_and_its_destroyed_versions_are_marked(
     browser.wait("document.activeElement.name == 'key'");
     browser.fill("secret", "hunter2\n");
     browser.click("Save");
-    browser.expect("#write", "shop/ is a folder");
+    browser.expect("#notice", "shop/ is a folder");
     browser.fill("key", "shop/password");
     browser.check_layout("new-secret");
     browser.follow("Save");
@@ -32,7 +32,7 @@ async fn a_secret_is_written_and_replaced_and_its_destroyed_versions_are_marked(
     browser.fill("secret", "two\nlines\n");
     browser.click("Replace");
     browser.expect(
-        "#write [role=alert]",
+        "#notice [role=alert]",
         "a version that this page has not shown",
     );
     browser.wait("document.querySelector('[name=secret]').value.startsWith('two')");

@@ -38,7 +38,6 @@ async fn a_key_is_found_and_revealed_with_a_narrow_role_and_appears_in_both_repo
     browser.check_layout("escrow");
     browser.follow("7F3A-11");
     browser.expect(".card", "unchecked");
-    browser.follow("New search");
     browser.fill("search", "PC-17");
     browser.follow("Find");
     browser.fill("reason", &format!("={HTML}"));
@@ -48,10 +47,20 @@ async fn a_key_is_found_and_revealed_with_a_narrow_role_and_appears_in_both_repo
     browser.check_layout("escrow-key");
 
     // The page is still open when the key is replaced.
+    browser.hold_refresh();
     let newer = secrets.put("escrow/pc-17/disk/7F3A-33", "newer");
     newer.await.unwrap();
+    browser.click("Hide");
     browser.click("Reveal");
-    browser.expect("#failure", "has become replaced");
+    browser.expect("#notice", "has become replaced");
+    browser.open("escrow?search=pc-17");
+    browser.expect(".card", "7F3A-33");
+    let newest = secrets.put("escrow/pc-17/disk/7F3A-44", "newest");
+    newest.await.unwrap();
+    browser.expect(".card .badge", "replaced");
+    browser.expect(".card", "7F3A-33");
+    browser.expect("li", "7F3A-44");
+    subject.kvctl("delete escrow/pc-17/disk/7F3A-44").await;
     subject
         .client
         .delete("escrow/pc-17/disk/7F3A-33")

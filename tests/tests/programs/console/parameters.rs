@@ -93,10 +93,14 @@ async fn edit_is_validated_reviewed_and_refused_after_a_concurrent_change() {
     browser.expect("#value", "45");
 
     browser.expect("#layers tr:has(.good)", "cluster");
-    for (field, value, layer) in [("roles", "web", "role web"), ("node", "db7", "node db7")] {
+    // No service reports from that node.
+    for (field, value, tone, layer) in [
+        ("roles", "web", "good", "role web"),
+        ("node", "db7", "warning", "node db7"),
+    ] {
         browser.fill(field, value);
         browser.follow("Show what applies");
-        browser.expect("#layers tr:has(.good)", layer);
+        browser.expect(&format!("#layers tr:has(.{tone})"), layer);
     }
     browser.check_layout("parameter");
     browser.follow("Edit");
@@ -165,7 +169,7 @@ async fn dropped_file_is_imported_as_its_dry_run_has_shown() {
             .to_string();
     browser.open("parameters-import?prefix=shop/");
     drop_file(browser, "{");
-    browser.expect("#failure", "nothing was imported");
+    browser.expect("#notice", "nothing was imported");
     drop_file(browser, &file);
     browser.expect("#dry-run", "2 to add, 1 to change");
     browser.expect("#dry-run", "These look like secrets");

@@ -189,7 +189,7 @@ async fn no_form_reverts_a_rollout_that_its_review_has_not_shown() {
     let secret = format!("key=shop/timeout&replaces={revision}&secret=45");
     let secret = forms.send_to("secrets-save", "x-www-form-urlencoded", &secret);
     let delete = forms.post("delete", &form);
-    let approve = format!("key={proposal}&revision={proposed}");
+    let approve = format!("key={proposal}&shown={proposed}");
     let approve = forms.send_to("changes-approve", "x-www-form-urlencoded", &approve);
     assert!(import.contains("a rollout of one has begun"), "{import}");
     for page in [&review, &secret, &delete, &approve] {

@@ -37,7 +37,13 @@ async fn a_service_is_moved_and_shows_why() {
             .contains("running on n1")
     );
 
+    // A colleague is faster.
     browser.evaluate("window.confirm = () => true");
+    browser.hold_refresh();
+    subject.kvctl("service pause web").await;
+    browser.click("Move");
+    browser.expect("#notice", "nothing was done");
+    subject.kvctl("service resume web").await;
     browser.follow("Move");
     browser.expect("#service", "runs on n2");
     browser.expect(

@@ -7,6 +7,7 @@ use holdfast_client::Revision;
 use serde::Serialize;
 use serde_json::json;
 use similar::TextDiff;
+use zeroize::Zeroizing;
 
 use super::{Named, machine::Machine};
 use crate::{
@@ -113,10 +114,8 @@ async fn compare(
             .await?,
     );
     let text = |entry: Option<&Entry>| match entry.map(|it| &it.kind) {
-        Some(Kind::File(digest, _)) => str::from_utf8(contents.get(digest)?)
-            .ok()
-            .filter(|it| reveals && !it.contains('\0')),
-        _ => Some(""),
+        Some(Kind::File(digest, _)) => text_of(contents.get(digest).filter(|_| reveals)?),
+        _ => Some(Zeroizing::default()),
     };
     let describe = |(path, new): (String, Option<Entry>)| {
         let (old, new) = (before.manifest.entries.get(&path), new.as_ref());
@@ -124,7 +123,11 @@ async fn compare(
         Difference {
             summary: headline(&path, old, new),
             diff: both
-                .map(|(old, new)| TextDiff::from_lines(old, new).unified_diff().to_string())
+                .map(|(old, new)| {
+                    TextDiff::from_lines(old.as_str(), new.as_str())
+                        .unified_diff()
+                        .to_string()
+                })
                 .unwrap_or_default(),
             path,
         }
@@ -135,6 +138,19 @@ async fn compare(
         .into_iter()
         .map(describe)
         .collect())
+}
+
+/// `None` for a binary file. A byte that is not UTF-8 appears as `\xe9`, so that a change of it is one of the text too.
+pub(crate) fn text_of(content: &[u8]) -> Option<Zeroizing<String>> {
+    if content.contains(&0) {
+        return None;
+    }
+    let mut text = Zeroizing::new(String::with_capacity(content.len()));
+    for chunk in content.utf8_chunks() {
+        text.push_str(chunk.valid());
+        text.extend(chunk.invalid().escape_ascii().map(char::from));
+    }
+    Some(text)
 }
 
 fn has(manifest: &Manifest, path: &str, digest: &str) -> bool {

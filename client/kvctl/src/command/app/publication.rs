@@ -43,6 +43,7 @@ impl Publication {
             restarts: self.restart,
             note: self.note.clone(),
             is_dry_run: self.dry_run,
+            replaces: None,
         }
     }
 }
@@ -70,7 +71,7 @@ pub(super) async fn finish(
                 session.output.warn(denial);
             }
             let cause = revert::local_cause(app.name(), &definition, &revert).await;
-            let message = revert::explain(app.name(), &definition, &revert, &cause, origin);
+            let message = revert::explain(app, &definition, &revert, &cause, origin);
             return Err(CommandError::failed(message));
         }
         Err(error) => return Err(error.into()),

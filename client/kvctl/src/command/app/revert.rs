@@ -4,11 +4,13 @@
 
 use std::{
     path::Path,
+    process::Stdio,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use holdfast_app::{AppName, Attachment, Definition, Revert, windows_path::shown};
+use holdfast_app::{App, AppName, Attachment, Definition, Revert, windows_path::shown};
 use holdfast_model::advice::quoted;
+use holdfast_os::Start as _;
 use tokio::{process::Command, time::timeout};
 
 use super::units;
@@ -28,12 +30,13 @@ pub(crate) enum Origin {
 
 /// The message, with the lines of [`local_cause`].
 pub(crate) fn explain(
-    name: &AppName,
+    app: &App,
     definition: &Definition,
     revert: &Revert,
     cause: &[String],
     origin: Origin,
 ) -> String {
+    let name = app.name();
     let mut lines = vec![format!("the change was reverted: {}", revert.reason)];
     let log = definition.log_command(name);
     match (&revert.node, cause) {
@@ -64,7 +67,8 @@ pub(crate) fn explain(
         (Origin::History, _) => "The service keeps its present files.".to_owned(),
     });
     if !revert.paths.is_empty() {
-        lines.push("If the service was down before, add --now.".to_owned());
+        let option = app.option_advice("\nIf the service was down before, add --now.");
+        return lines.join("\n") + option;
     }
     lines.join("\n")
 }
@@ -132,8 +136,13 @@ async fn journal(revert: &Revert, matches: impl IntoIterator<Item = String>) -> 
         .arg(format!("--since={}", journal_time(revert.began)))
         .arg(format!("--until={}", journal_time(revert.ended)))
         .args(matches)
+        .stdout(Stdio::piped())
+        .stderr(Stdio::null())
         .kill_on_drop(true);
-    match timeout(JOURNAL_TIMEOUT, journal.output()).await {
+    let Ok(child) = journal.start() else {
+        return String::new();
+    };
+    match timeout(JOURNAL_TIMEOUT, child.wait_with_output()).await {
         Ok(Ok(output)) => String::from_utf8_lossy(&output.stdout).into_owned(),
         _ => String::new(),
     }

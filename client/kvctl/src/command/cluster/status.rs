@@ -281,7 +281,7 @@ impl Observed {
 }
 
 /// What an identity without a role receives.
-fn is_reduced(status: &sdk::Status) -> bool {
+pub(crate) fn is_reduced(status: &sdk::Status) -> bool {
     status.limits.is_empty()
 }
 

@@ -71,6 +71,9 @@ impl Explain {
         for expectation in &expectations {
             session.output.info(expectation.describe());
         }
+        if let Some(doubt) = reader.doubt(&reports).filter(|_| !reports.is_empty()) {
+            session.output.info(doubt);
+        }
         if !canaries.is_empty() {
             session.output.info(format_args!(
                 "a rollout gives its value to {}",

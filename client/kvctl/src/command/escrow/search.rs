@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use holdfast_client::{
     Client, ReadError,
-    escrow::{Deposit, DepositState, ProblemKind},
+    escrow::{Deposit, DepositState, EscrowClient, ProblemKind},
 };
 
 use crate::{
@@ -21,12 +21,31 @@ pub(crate) struct Search {
 }
 
 impl Search {
-    /// A locked-out user cannot wait for a majority, so one node is enough.
+    /// By a part of a name or of an id.
     pub(crate) async fn run(client: &Client, text: &str, local: bool) -> Result<Self, ReadError> {
+        Self::ask(client, text, local, false).await
+    }
+
+    /// The keys of exactly this machine, which the node need not search for.
+    pub(crate) async fn for_machine(
+        client: &Client,
+        machine: &str,
+        local: bool,
+    ) -> Result<Self, ReadError> {
+        Self::ask(client, machine, local, true).await
+    }
+
+    /// A locked-out user cannot wait for a majority, so one node is enough.
+    async fn ask(
+        client: &Client,
+        text: &str,
+        local: bool,
+        is_exact: bool,
+    ) -> Result<Self, ReadError> {
         let current = if local {
             None
         } else {
-            match client.escrow().find(text).await {
+            match find(client.escrow(), text, is_exact).await {
                 Err(ReadError::Unreachable { .. }) => None,
                 found => Some(found?),
             }
@@ -36,7 +55,7 @@ impl Search {
             is_local: current.is_none(),
             deposits: match current {
                 Some(deposits) => deposits,
-                None => client.escrow().local().find(text).await?,
+                None => find(client.escrow().local(), text, is_exact).await?,
             },
         })
     }
@@ -120,6 +139,14 @@ impl Search {
         };
         let found = escrow.of_machine(&deposit.machine).await;
         found.map_or_else(|_| self.deposits.clone(), |(deposits, _)| deposits)
+    }
+}
+
+async fn find(escrow: EscrowClient, text: &str, is_exact: bool) -> Result<Vec<Deposit>, ReadError> {
+    if is_exact {
+        Ok(escrow.of_machine(text).await?.0)
+    } else {
+        escrow.find(text).await
     }
 }
 

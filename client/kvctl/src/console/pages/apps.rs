@@ -5,8 +5,10 @@
 pub(super) mod detail;
 pub(super) mod failover;
 pub(super) mod files;
-pub(super) mod history;
+mod history;
+pub(super) mod rollback;
 
+use holdfast_app::AppName;
 use holdfast_client::Severity;
 use holdfast_model::condition::{Assessment, Condition};
 use maud::{Markup, html};
@@ -44,12 +46,14 @@ pub(super) async fn list(console: &Console) -> Outcome {
         }
     };
     let headings = ["App", "Condition", "Runs on", "Spares", "Reason"];
+    let sees_all = console.operator.lock().listable.cover(AppName::FOLDER);
     let empty = match assessments.0 {
-        Ok(_) => "No apps. `kvctl app add` creates one.",
+        Ok(_) if sees_all => "No apps. `kvctl app add` creates one.",
+        Ok(_) => "No apps that your roles allow you to see.",
         Err(_) => "It is not known whether there are apps.",
     };
     let content = html! {
-        div id="services" data-live {
+        div id="services" {
             (cluster_state(console))
             (table(&headings, empty, rows))
         }

@@ -16,6 +16,7 @@ use crate::{
         verify::lines,
     },
     console::{
+        names::TypedIdentity,
         request::{Link, Request},
         state::Console,
         view::{PAGE_ROWS, Tone, field, prose, select, table},
@@ -188,7 +189,7 @@ fn is_match(
         text.to_lowercase()
             .contains(&request.text(name).trim().to_lowercase())
     };
-    contains(identity, "identity")
+    TypedIdentity::new(&request.text("identity")).is_part_of(identity)
         && contains(result, "result")
         && [at, action, target, reason]
             .iter()

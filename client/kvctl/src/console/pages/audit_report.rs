@@ -1,7 +1,7 @@
 //! The records that answer a question: the first ones on the page, and all as a download.
 
 use axum::body::Body;
-use holdfast_client::AuditFilter;
+use holdfast_client::{AuditFilter, AuditRecord};
 use maud::{Markup, html};
 
 use super::{
@@ -15,6 +15,7 @@ use crate::{
     },
     console::{
         download,
+        names::TypedIdentity,
         request::Request,
         state::Console,
         view::{Tone, field, table},
@@ -44,11 +45,11 @@ fn page(request: &Request, answer: Result<Markup, CommandError>) -> Reply {
 
 async fn records(console: &Console, request: &Request) -> Result<Markup, CommandError> {
     let mut search = console.client.audit().search(filter(request)?).await?;
-    let mut records = Vec::new();
+    let (is_wanted, mut records) = (of_identity(request), Vec::new());
     while records.len() <= MAX_ROWS
         && let Some(more) = search.next().await?
     {
-        records.extend(more);
+        records.extend(more.into_iter().filter(&is_wanted));
     }
     let rows = html! { @for record in records.iter().take(MAX_ROWS) { (row(record, columns(search.names(), record))) } };
     Ok(html! {
@@ -66,7 +67,8 @@ pub(super) async fn download(console: &Console, request: &Request) -> Outcome {
         Ok(filter) => filter,
         Err(mistake) => return Ok(page(request, Err(mistake))),
     };
-    let mut export = Export::start(&console.client, filter, format).await?;
+    let export = Export::start(&console.client, filter, format).await?;
+    let mut export = export.keeping(of_identity(request));
     // Read here, so that a refusal is a page.
     let first = download::start(format).to_owned() + &export.next().await?.unwrap_or_default();
     let parts =
@@ -91,8 +93,15 @@ fn filter(request: &Request) -> Result<AuditFilter, CommandError> {
             .map(Some)
             .map_err(|why| CommandError::usage(format!("invalid {name}: {why}"))),
     };
-    let texts = ["identity", "prefix", "action"].map(|name| request.text(name).trim().to_owned());
+    let [prefix, action] = ["prefix", "action"].map(|name| request.text(name).trim().to_owned());
+    let texts = [String::new(), prefix, action];
     report::filter(time("since", false)?, time("until", true)?, texts)
+}
+
+/// The nodes compare identities exactly, and a typed name can mean several.
+fn of_identity(request: &Request) -> impl Fn(&AuditRecord) -> bool + Send + Sync + use<> {
+    let typed = TypedIdentity::new(&request.text("identity"));
+    move |record| typed.is(&record.identity)
 }
 
 const MAX_ROWS: usize = 500;

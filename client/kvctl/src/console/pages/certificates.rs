@@ -145,7 +145,7 @@ pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
             (links)
         }
     };
-    let content = html! { div id="certificate" data-live { (content) } };
+    let content = html! { div id="certificate" { (content) } };
     Ok(Reply::page(format!("Certificate {name}"), content))
 }
 

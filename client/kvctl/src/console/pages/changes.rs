@@ -1,5 +1,7 @@
 //! Proposals and rollouts.
 
+pub(super) mod control;
+mod instances;
 pub(super) mod proposal;
 pub(super) mod rollout;
 
@@ -12,7 +14,7 @@ use super::{Outcome, Reply};
 use crate::console::{
     request::{Link, Request},
     state::Console,
-    view::{Tone, field, paged, table},
+    view::{Tone, field, paged, table, typed_mark},
 };
 use crate::error::CommandError;
 
@@ -45,9 +47,10 @@ pub(super) async fn list(console: &Console, request: &Request) -> Outcome {
     let content = html! {
         form.row action="changes" role="search" {
             (field("Prefix", "prefix", &prefix, "All keys"))
+            (typed_mark())
             button { "Show" }
         }
-        div id="changes" data-live {
+        div id="changes" {
             h2 { "Rollouts" }
             @if let Some(rollouts) = &rollouts {
                 @let rows = html! { @for rollout in rollouts { (rollout::row(rollout)) } };

@@ -16,6 +16,7 @@ use crate::{
     console::{
         download,
         request::{Link, Request},
+        shown,
         state::Console,
         view::{Tone, cells, field, paged, prose, table},
     },
@@ -23,61 +24,61 @@ use crate::{
     error::CommandError,
 };
 
-/// Shows the key that is meant, or else a list to choose from.
+/// Leads to the key that is meant, or else shows a list to choose from.
 pub(super) async fn find(console: &Console, request: &Request) -> Outcome {
     let text = request.text("search");
-    let found = match text.trim() {
-        "" => None,
-        text => Some(Search::run(&console.client, text, is_local(request)).await?),
-    };
-    let (is_local, mut result) = (found.as_ref().is_some_and(|it| it.is_local), html! {});
-    if let Some(found) = &found {
-        result = match found.choose() {
-            Ok(chosen) => {
-                let all = found.of_machine(&console.client, chosen).await;
-                key(console, chosen, &all, is_local).await
-            }
-            Err(_) => list(&found.deposits, request, is_local)?,
-        };
+    if text.trim().is_empty() {
+        return Ok(Reply::page(
+            "Escrow",
+            search_form(console, request, false).await,
+        ));
     }
-    let may_report = console.may_below(Capability::List, FOLDER.as_bytes());
-    let may_report = !is_local && may_report.await.unwrap_or(false);
+    let found = Search::run(&console.client, text.trim(), is_local(request)).await?;
+    // The page of a key keeps to that key when the search would find a newer one.
+    if let Ok(chosen) = found.choose() {
+        let link = link(chosen, found.is_local).with("search", &text);
+        return Ok(Reply::redirect(&link));
+    }
     let content = html! {
-        form.row action="escrow" role="search" {
-            label {
-                "Machine or key id"
-                input name="search" value=(text) placeholder="pc-17" autocomplete="off" spellcheck="false"
-                    autofocus[found.is_none()];
-            }
-            button.primary[found.is_none()] { "Find" }
-            @if may_report { a.button href="escrow-report" { "Report" } }
-        }
-        @if is_local { (Tone::Warning.message(search::WITHOUT_MAJORITY)) }
-        (result)
+        (search_form(console, request, found.is_local).await)
+        (list(&found.deposits, request, found.is_local)?)
     };
     Ok(Reply::page("Escrow", content))
 }
 
-/// A key that was chosen from a list.
 pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
     let (chosen, found) = look_up(console, request).await?;
     let content = html! {
-        p { a href="escrow" { "New search" } }
+        (search_form(console, request, found.is_local).await)
         (key(console, &chosen, &found.deposits, found.is_local).await)
     };
     Ok(Reply::page("Escrow", content))
 }
 
+async fn search_form(console: &Console, request: &Request, is_local: bool) -> Markup {
+    let text = request.text("search");
+    let is_first_step = text.trim().is_empty() && request.bytes("key").is_empty();
+    let may_report = console.may_below(Capability::List, FOLDER.as_bytes());
+    let may_report = !is_local && may_report.await.unwrap_or(false);
+    html! {
+        form.row action="escrow" role="search" {
+            label {
+                "Machine or key id"
+                input name="search" value=(text) placeholder="pc-17" autocomplete="off" spellcheck="false"
+                    autofocus[is_first_step];
+            }
+            button.primary[is_first_step] { "Find" }
+            @if may_report { a.button href="escrow-report" { "Report" } }
+        }
+        @if is_local { (Tone::Warning.message(search::WITHOUT_MAJORITY)) }
+    }
+}
+
 pub(super) async fn reveal(console: &Console, request: &Request) -> Outcome {
     let reason = secrets::reason(request)?;
     let (chosen, found) = look_up(console, request).await?;
-    // The page may have been open for hours.
-    if chosen.state.as_str() != request.text("state") {
-        return Err(CommandError::failed(format!(
-            "this key has become {} since your search; nothing was opened, search for the machine again",
-            chosen.state.as_str()
-        )));
-    }
+    let state = chosen.state.as_str();
+    shown::check(request, state, format!("this key has become {state}"))?;
     let options = RevealOptions {
         reason,
         consistency: consistency(found.is_local),
@@ -92,20 +93,24 @@ pub(super) async fn reveal(console: &Console, request: &Request) -> Outcome {
 async fn look_up(console: &Console, request: &Request) -> Result<(Deposit, Search), CommandError> {
     let wanted = request.key()?;
     let [machine, ..] = escrow::parts(wanted.as_bytes()).unwrap_or_default();
-    let found = Search::run(&console.client, machine, is_local(request)).await?;
+    let found = Search::for_machine(&console.client, machine, is_local(request)).await?;
     match found.deposits.iter().find(|one| one.key == wanted) {
         Some(chosen) => Ok((chosen.clone(), found)),
         None => Err(CommandError::failed("there is no such key; search again")),
     }
 }
 
-/// Once a search has found no majority, the following steps do not wait for one.
+/// Once a search has found no majority, the following steps do not wait for one. A refresh asks whether it is back.
 fn is_local(request: &Request) -> bool {
-    !request.bytes("local").is_empty()
+    !request.bytes("local").is_empty() && !request.is_refresh()
 }
 
-fn link(page: &'static str, deposit: &Deposit, is_local: bool) -> Link {
-    Link::key(page, &deposit.key).with("local", if is_local { "yes" } else { "" })
+fn link(deposit: &Deposit, is_local: bool) -> Link {
+    Link::key("escrow-key", &deposit.key).with("local", local_field(is_local))
+}
+
+fn local_field(is_local: bool) -> &'static str {
+    if is_local { "yes" } else { "" }
 }
 
 async fn key(console: &Console, chosen: &Deposit, all: &[Deposit], is_local: bool) -> Markup {
@@ -120,7 +125,7 @@ async fn key(console: &Console, chosen: &Deposit, all: &[Deposit], is_local: boo
     html! {
         div.card.stack {
             div {
-                strong { (escape(&machine)) " " (escape(&name)) } " " (badge(chosen))
+                strong { (escape(&machine)) " " (escape(&name)) } " " (badge(chosen, is_local))
                 div.faint {
                     "Key " (escape(&id))
                     @if !confirmed.is_empty() { " · confirmed (UTC) " (confirmed) }
@@ -129,15 +134,16 @@ async fn key(console: &Console, chosen: &Deposit, all: &[Deposit], is_local: boo
             }
             @if let Some(doubt) = search::doubt(chosen) { (Tone::Warning.message(doubt)) }
             @if may_reveal {
-                form.row id="reveal" method="post" action=(link("escrow-reveal", chosen, is_local)) data-aloud {
-                    input type="hidden" name="state" value=(chosen.state.as_str());
+                form.row id="reveal" method="post" action=(Link::key("escrow-reveal", &chosen.key)) data-aloud {
+                    (shown::field(chosen.state.as_str()))
+                    input type="hidden" name="local" value=(local_field(is_local));
                     label { "Reason, for the audit log" input name="reason" autocomplete="off" required autofocus; }
                     button.primary { "Reveal" }
                 }
             } @else {
                 (Tone::Neutral.message("Your roles do not allow revealing this key."))
             }
-            div id="revealed" hidden {
+            div id="revealed" hidden data-own {
                 pre.aloud id="secret" translate="no" {}
                 div.actions {
                     button id="copy" { "Copy" }
@@ -150,7 +156,7 @@ async fn key(console: &Console, chosen: &Deposit, all: &[Deposit], is_local: boo
             h2 { "If this key does not work" }
             ul {
                 @for (other, why) in others {
-                    li { a href=(link("escrow-key", other, is_local)) { (escape(&other.id)) } ": " (why) }
+                    li { a href=(link(other, is_local)) { (escape(&other.id)) } ": " (why) }
                 }
             }
         }
@@ -164,8 +170,8 @@ fn list(deposits: &[Deposit], request: &Request, is_local: bool) -> Result<Marku
             @let [machine, name, id, _, at, revealed, confirmed] = columns(deposit);
             tr {
                 (cells([machine, name]))
-                td { a href=(link("escrow-key", deposit, is_local)) { (escape(&id)) } }
-                td { (badge(deposit)) }
+                td { a href=(link(deposit, is_local)) { (escape(&id)) } }
+                td { (badge(deposit, is_local)) }
                 (cells([confirmed, at, revealed]))
             }
         }
@@ -186,10 +192,11 @@ fn list(deposits: &[Deposit], request: &Request, is_local: bool) -> Result<Marku
     })
 }
 
-fn badge(deposit: &Deposit) -> Markup {
+/// A single node may not know of a newer key.
+fn badge(deposit: &Deposit, is_local: bool) -> Markup {
     let tone = match deposit.state {
-        DepositState::Active => Tone::Good,
-        DepositState::Replaced => Tone::Neutral,
+        DepositState::Active if !is_local => Tone::Good,
+        DepositState::Active | DepositState::Replaced => Tone::Neutral,
         _ => Tone::Warning,
     };
     tone.badge(deposit.state.as_str())

@@ -66,7 +66,7 @@ pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
     let empty = "No reports found. Agents, and services that use the SDK, report automatically.";
     let content = html! {
         (form)
-        div id="reports" data-live {
+        div id="reports" {
             (table(&headings, empty, html! { @for entry in shown { (row(entry)) } }))
             @if !shown.is_empty() { p.faint { (summary(&fleet)) } }
             (links)

@@ -22,10 +22,7 @@ pub(super) fn show(console: &Console) -> Reply {
         Some(why) => unknown(&monitor, &why),
         None => known(&monitor, &operator),
     };
-    Reply::page(
-        "Overview",
-        html! { div id="overview" data-live { (content) } },
-    )
+    Reply::page("Overview", html! { div id="overview" { (content) } })
 }
 
 /// The state of the cluster in one word.
@@ -67,6 +64,11 @@ fn known(monitor: &Monitor, operator: &Operator) -> Markup {
         .iter()
         .filter(|member| member.reachable)
         .count();
+    let nothing = if operator.listable.cover("") {
+        "Nothing needs attention."
+    } else {
+        "Nothing that your roles allow you to see needs attention."
+    };
     let headings = [
         "Node", "State", "Role", "Address", "Applied", "Lag", "Version",
     ];
@@ -88,7 +90,7 @@ fn known(monitor: &Monitor, operator: &Operator) -> Markup {
         h2 { "Findings" }
         ul.card.findings id="findings" {
             @for one in findings.iter().take(PAGE_ROWS) { (finding::item(one, operator)) }
-            @if findings.is_empty() { li.faint { "Nothing needs attention." } }
+            @if findings.is_empty() { li.faint { (nothing) } }
             @if findings.len() > PAGE_ROWS { li { code { "kvctl check" } " lists all " (findings.len()) "." } }
         }
         h2 { "Nodes" }

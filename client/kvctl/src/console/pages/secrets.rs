@@ -22,14 +22,14 @@ use crate::{
         request::{Link, Request},
         rights::KeyRights,
         scan::{Scan, Scanned, Visit},
+        shown,
         state::Console,
-        view::{Tone, field, keys, select, table, warnings},
+        view::{Tone, field, keys, select, table, typed_mark, warnings},
     },
     convert::text::escape,
     error::CommandError,
     output::Output,
     plaintext::is_printable,
-    remarks,
 };
 
 pub(super) async fn list(console: &Console, request: &Request) -> Outcome {
@@ -79,7 +79,7 @@ pub(super) async fn list(console: &Console, request: &Request) -> Outcome {
         (keys::search_form("secrets", request, "Name"))
         (listing)
         @if has_unlisted {
-            form.row action="secrets-key" { (field("A secret that is not listed", "key", "", "Its key")) button { "Open" } }
+            form.row action="secrets-key" { (field("A secret that is not listed", "key", "", "Its key")) (typed_mark()) button { "Open" } }
         }
     };
     Ok(Reply::page("Secrets", content))
@@ -173,7 +173,7 @@ pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
         "Your roles do not allow listing the versions."
     };
     let output = Output::collecting();
-    remarks::warn_before(&output, &console.client, [&key]).await;
+    shown::warn_of_rollout(console, &output, &[&key]).await;
     let content = html! {
         div.toolbar { (keys::breadcrumbs("secrets", key.as_bytes())) (deletion) }
         @if may_reveal {
@@ -203,7 +203,7 @@ pub(super) fn reveal_form(action: &Link, choice: Markup) -> Markup {
                 (choice)
                 button.primary { "Reveal" }
             }
-            div id="revealed" hidden {
+            div id="revealed" hidden data-own {
                 pre id="secret" translate="no" {}
                 div.actions {
                     button id="copy" { "Copy" }

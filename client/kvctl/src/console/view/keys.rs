@@ -4,7 +4,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use holdfast_client::{Entry, History, Key, Value};
 use maud::{Markup, html};
 
-use super::{PAGE_ROWS, Tone, field, number, shorten, table};
+use super::{PAGE_ROWS, Tone, field, number, shorten, table, typed_mark};
 use crate::{
     console::{
         request::{Link, Request},
@@ -70,6 +70,7 @@ pub(in crate::console) fn search_form(page: &str, request: &Request, label: &str
         form.row action=(page) role="search" {
             (field(label, "search", &request.text("search"), "Press / to search"))
             (field("Prefix", "prefix", &request.text("prefix"), "All keys"))
+            (typed_mark())
             button { "Search" }
         }
     }

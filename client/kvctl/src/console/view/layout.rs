@@ -1,33 +1,45 @@
 //! The document around the content of a page.
 
+use std::time::SystemTime;
+
 use axum::response::Html;
 use maud::{DOCTYPE, Markup, html};
 
 use super::Tone;
 use crate::{
-    console::{operator::section_of, state::Console},
+    console::{currency::Currency, operator::section_of, state::Console},
     convert::time,
 };
 
-/// A page with the navigation, in which the section of the page `current` is marked.
-pub(in crate::console) fn page(
-    console: &Console,
-    current: &str,
-    title: &str,
-    content: Markup,
-) -> Html<String> {
+/// A page of the console, without its navigation.
+pub(in crate::console) struct Page<'a> {
+    /// Its section of the navigation is marked.
+    pub(in crate::console) name: &'a str,
+    pub(in crate::console) title: &'a str,
+    pub(in crate::console) currency: Currency,
+    /// When the console began to read what it shows.
+    pub(in crate::console) read_at: SystemTime,
+    /// Whether the browser can ask for it again.
+    pub(in crate::console) has_address: bool,
+    /// What the action that has led here has done. No refresh removes it.
+    pub(in crate::console) result: Markup,
+    pub(in crate::console) content: Markup,
+}
+
+/// A page with the navigation. A refresh replaces the elements with `data-live`, which are all that show state.
+pub(in crate::console) fn page(console: &Console, page: &Page<'_>) -> Html<String> {
     let operator = console.operator.lock().clone();
     let cluster = console.monitor.lock().health.name.clone();
     let body = html! {
         a.skip href="#content" { "Skip to the content" }
         header {
             a.brand href=(console.home()) { img src="/icon.svg" alt=""; "Holdfast" }
-            nav aria-label="Pages" {
-                @for (page, name) in &operator.sections {
-                    a href=(page) aria-current=[(*page == section_of(current)).then_some("page")] { (name) }
+            nav id="pages" aria-label="Pages" data-live {
+                @for (first, name) in &operator.sections {
+                    a href=(first) aria-current=[(*first == section_of(page.name)).then_some("page")] { (name) }
                 }
             }
-            p.identity { strong { (cluster) } " " span { (operator.identity) } }
+            p.identity id="identity" data-live { strong { (cluster) } " " span { (operator.identity) } }
             @if let Some(end) = console.session_end {
                 form id="sign-out" method="post" action="/sign-out" {
                     button { "Sign out" }
@@ -36,12 +48,28 @@ pub(in crate::console) fn page(
             }
         }
         main {
-            h1 { (title) }
-            p.message.bad id="failure" role="alert" hidden {}
-            div id="content" tabindex="-1" { (content) }
+            div.alerts {
+                div.message.bad id="failure" role="alert" hidden {}
+                div id="notice" {}
+            }
+            h1 id="title" data-live { (page.title) }
+            (as_of(page))
+            (page.result)
+            div id="content" tabindex="-1" data-live { (page.content) }
         }
     };
-    document(&format!("{title} · {cluster}"), html! {}, body)
+    let title = format!("{} · {cluster}", page.title);
+    document(&title, html! {}, page.currency, body)
+}
+
+/// The time of the page's state. The script shows that of a live page only when the page is outdated.
+fn as_of(page: &Page<'_>) -> Markup {
+    html! {
+        p.faint id="as-of" hidden[page.currency != Currency::Snapshot] data-live {
+            "This page shows the state of " time { (time::short(page.read_at.into())) } " UTC. "
+            @if page.has_address { a href="" { "Reload" } }
+        }
+    }
 }
 
 /// Anyone can request this page, so it says nothing about the cluster.
@@ -52,7 +80,7 @@ pub(in crate::console) fn entrance(title: &str, content: Markup) -> Html<String>
             (content)
         }
     };
-    document(title, html! {}, body)
+    document(title, html! {}, Currency::Timeless, body)
 }
 
 pub(in crate::console) fn sign_in(problem: Option<&str>) -> Html<String> {
@@ -73,10 +101,10 @@ pub(in crate::console) fn sign_in(problem: Option<&str>) -> Html<String> {
 pub(in crate::console) fn forward(title: &str, url: &str) -> Html<String> {
     let head = html! { meta http-equiv="refresh" content={ "0; url=" (url) }; };
     let body = html! { main.sign-in { a href=(url) { "Continue" } } };
-    document(title, head, body)
+    document(title, head, Currency::Timeless, body)
 }
 
-fn document(title: &str, head: Markup, body: Markup) -> Html<String> {
+fn document(title: &str, head: Markup, currency: Currency, body: Markup) -> Html<String> {
     let document = html! {
         (DOCTYPE)
         html lang="en" {
@@ -89,7 +117,7 @@ fn document(title: &str, head: Markup, body: Markup) -> Html<String> {
                 script type="module" src="/console.js" {}
                 (head)
             }
-            body { (body) }
+            body data-currency=(currency.as_str()) { (body) }
         }
     };
     Html(document.into_string())

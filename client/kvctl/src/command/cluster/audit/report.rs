@@ -42,6 +42,7 @@ pub(crate) struct Report {
 /// A report that is written while it arrives.
 pub(crate) struct Export {
     search: AuditSearch,
+    is_wanted: Box<dyn Fn(&AuditRecord) -> bool + Send + Sync>,
     format: ReportFormat,
     records: u64,
     /// Of the table's columns, from the first records.
@@ -104,6 +105,7 @@ impl Export {
     ) -> Result<Self, CommandError> {
         Ok(Self {
             search: client.audit().search(filter).await?,
+            is_wanted: Box::new(|_| true),
             format,
             records: 0,
             widths: Vec::new(),
@@ -112,12 +114,24 @@ impl Export {
         })
     }
 
+    /// Leaves out further records, for which the nodes have no filter.
+    pub(crate) fn keeping(
+        mut self,
+        is_wanted: impl Fn(&AuditRecord) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        self.is_wanted = Box::new(is_wanted);
+        self
+    }
+
     /// The next part of the text.
     pub(crate) async fn next(&mut self) -> Result<Option<String>, CommandError> {
         if self.has_ended {
             return Ok(None);
         }
-        let (records, mut text) = (self.search.next().await?, String::new());
+        let (mut records, mut text) = (self.search.next().await?, String::new());
+        if let Some(records) = &mut records {
+            records.retain(&self.is_wanted);
+        }
         if !std::mem::replace(&mut self.has_begun, true) {
             self.begin(&mut text, records.as_deref().unwrap_or_default());
         }

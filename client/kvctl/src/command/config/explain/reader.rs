@@ -1,8 +1,11 @@
 //! The service that a setting is explained for. Its reports tell what the question leaves open.
 
+use std::collections::BTreeSet;
+
 use holdfast_client::{
-    Capability, Client, ConfigLayers, FleetEntry, Key, KeyRange, Place, ReadError, Standing,
+    Capability, Client, ConfigLayers, FleetEntry, Key, KeyRange, Layer, Place, ReadError, Standing,
 };
+use holdfast_model::layer::Selector;
 
 use super::layer;
 
@@ -22,8 +25,65 @@ impl Reader {
         }
     }
 
-    /// Adds the node and the roles that its instance reports, or the roles that all services on its node report.
+    /// Spells its node and roles as the services report them. Adds the node and the roles that its instance reports, or
+    /// the roles that all services on its node report.
     pub(crate) fn completed(mut self, reports: &[FleetEntry]) -> Self {
+        if let [node] = self.reported_nodes(reports)[..] {
+            self.node = Some(node.to_owned());
+        }
+        let reported = BTreeSet::from_iter(reports.iter().flat_map(|it| &it.report.roles));
+        for role in self.roles.iter_mut().filter(|it| !reported.contains(&**it)) {
+            if let Some(same) = reported.iter().find(|it| it.eq_ignore_ascii_case(role)) {
+                role.clone_from(same);
+            }
+        }
+        let meant = self.meant(reports);
+        if let Some(first) = meant.first().map(|it| &it.report) {
+            self.node = self.node.or_else(|| first.node.clone());
+            if self.roles.is_empty() && meant.iter().all(|it| it.report.roles == first.roles) {
+                self.roles.clone_from(&first.roles);
+            }
+        }
+        self
+    }
+
+    /// Why the layers of this [completed](Self::completed) reader may not be those of a service on its node.
+    pub(crate) fn doubt(&self, reports: &[FleetEntry]) -> Option<String> {
+        let node = self.node.as_ref()?;
+        let (nodes, meant) = (self.reported_nodes(reports), self.meant(reports));
+        if nodes.len() > 1 {
+            Some(format!(
+                "{node} can mean the nodes {}; name one of them",
+                nodes.join(" and ")
+            ))
+        } else if meant.is_empty() {
+            Some(format!(
+                "no service that you can see reports from the node {node}, so its full name and its roles are unknown"
+            ))
+        } else if self.roles.is_empty() && meant.iter().any(|it| !it.report.roles.is_empty()) {
+            Some(format!(
+                "the services on {node} have different roles; name those of one of them"
+            ))
+        } else {
+            None
+        }
+    }
+
+    /// The reported nodes that its node can mean. A name that is reported exactly means no other.
+    fn reported_nodes<'a>(&self, reports: &'a [FleetEntry]) -> Vec<&'a str> {
+        let Some(typed) = self.node.as_deref() else {
+            return Vec::new();
+        };
+        let all = BTreeSet::from_iter(reports.iter().filter_map(|it| it.report.node.as_deref()));
+        if let Some(exact) = all.get(typed) {
+            return vec![*exact];
+        }
+        let is_meant = |node: &&str| has_name(node, typed) || has_name(typed, node);
+        all.into_iter().filter(is_meant).collect()
+    }
+
+    /// The reports of its instance, or else of the services on its node.
+    fn meant<'a>(&self, reports: &'a [FleetEntry]) -> Vec<&'a FleetEntry> {
         let is_meant = |entry: &&FleetEntry| match &self.instance {
             Some(instance) => entry.instance == *instance,
             None => {
@@ -31,14 +91,7 @@ impl Reader {
                 is_on_node && entry.standing() != Standing::Stale
             }
         };
-        let meant = Vec::from_iter(reports.iter().filter(is_meant).map(|it| &it.report));
-        if let Some(first) = meant.first() {
-            self.node = self.node.or_else(|| first.node.clone());
-            if self.roles.is_empty() && meant.iter().all(|it| it.roles == first.roles) {
-                self.roles.clone_from(&first.roles);
-            }
-        }
-        self
+        reports.iter().filter(is_meant).collect()
     }
 
     /// The layers of a key, and all instances to which a rollout gives its value.
@@ -78,6 +131,21 @@ impl Reader {
             (None, None, _) => false,
         }
     }
+}
+
+/// Whether an override for the node `name` applies to the sender of a report.
+pub(crate) fn is_on_node(entry: &FleetEntry, name: &str) -> bool {
+    let node = entry.report.node.as_deref();
+    node.is_some_and(|node| has_name(node, name))
+}
+
+fn has_name(node: &str, name: &str) -> bool {
+    let selector = Selector {
+        roles: Vec::new(),
+        node: Some(node.to_owned()),
+    };
+    let layer = Layer::Node(name.to_owned());
+    selector.rank(&layer, false).is_some()
 }
 
 /// The reports of the services whose prefix has a key, as far as the caller may list them.

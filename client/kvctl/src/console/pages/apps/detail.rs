@@ -11,7 +11,7 @@ use holdfast_model::{
 };
 use maud::{Markup, html};
 
-use super::{assessments, failover, files, history, link, summary};
+use super::{assessments, failover, files, history::History, link, summary};
 use crate::{
     command::{
         app::status,
@@ -21,7 +21,7 @@ use crate::{
         pages::{Outcome, Reply},
         request::Request,
         state::Console,
-        view::{Tone, cells, outage_mark, prose, table},
+        view::{Tone, cells, prose, table},
     },
     convert::text::escape,
     error::CommandError,
@@ -34,81 +34,58 @@ pub(in crate::console) async fn show(console: &Console, request: &Request) -> Ou
         let monitor = console.monitor.lock();
         monitor.why_outdated().is_none() && monitor.health.status.has_quorum()
     };
-    // Listing the files reveals their names, and the audit log would record each refresh.
-    let is_refresh = !request.text("refresh").is_empty();
-    let (noun, parts) = if has_quorum {
-        match readable_app(console, &name).await? {
-            Some(app) => (
-                "App",
-                Parts::of_app(console, &app, &assessment, is_refresh).await?,
-            ),
-            None => ("Service", Parts::of_service(console, &name).await?),
-        }
+    let (noun, details) = if !has_quorum {
+        let why = "Its nodes, files and history appear when the cluster answers with a quorum.";
+        ("App", Tone::Neutral.message(why))
+    } else if let Some(app) = readable_app(console, &name).await? {
+        ("App", of_app(console, request, &app, &assessment).await?)
     } else {
-        ("App", Parts::default())
+        ("Service", of_service(console, &name).await?)
     };
     let content = html! {
-        div id="service" data-live { (summary(&assessment)) }
-        (parts.actions)
-        div id="state" data-live { (parts.state) }
-        (parts.rest)
-        @if !has_quorum { (outage_mark()) }
+        div id="service" { (summary(&assessment)) }
+        (details)
     };
     Ok(Reply::page(format!("{noun} {name}"), content))
 }
 
-/// What follows the condition. It cannot be read without a quorum.
-#[derive(Default)]
-struct Parts {
-    actions: Markup,
-    /// Kept up to date.
-    state: Markup,
-    rest: Markup,
-}
-
-impl Parts {
-    async fn of_app(
-        console: &Console,
-        app: &App,
-        assessment: &Assessment,
-        is_refresh: bool,
-    ) -> Result<Self, CommandError> {
-        let definition = app.definition().await?;
-        let nodes = app.assessed_nodes(assessment).await?;
-        let service = app.service().await?;
-        let events = app.events(&nodes).await?;
-        let state = html! {
+async fn of_app(
+    console: &Console,
+    request: &Request,
+    app: &App,
+    assessment: &Assessment,
+) -> Result<Markup, CommandError> {
+    let definition = app.definition().await?;
+    let nodes = app.assessed_nodes(assessment).await?;
+    let service = app.service().await?;
+    let events = app.events(&nodes).await?;
+    let history = History::read(app, request).await?;
+    let properties = html! {
+        @for (what, value) in status::properties(&definition) { tr { (cells([what.to_owned(), value])) } }
+    };
+    Ok(html! {
+        @if let Some(service) = &service { (failover::form(console, service).await?) }
+        div id="state" {
             (node_table(&nodes, service.as_ref()))
             (event_table(events.iter().map(status::event_columns)))
             (certificate(console, app, &definition).await)
-        };
-        let actions = match &service {
-            Some(service) => failover::form(console, service).await?,
-            None => Markup::default(),
-        };
-        let rest = if is_refresh {
-            Markup::default()
-        } else {
-            files_and_settings(console, app, &definition).await?
-        };
-        Ok(Self {
-            actions,
-            state,
-            rest,
-        })
-    }
+        }
+        section id="files" { h2 { "Files" } (files::show(console, request, app, &history).await?) }
+        section id="history" { h2 { "History" } (history.show(console, app).await?) }
+        h2 { "Definition" }
+        (table(&["Setting", "Value"], "", properties))
+    })
+}
 
-    async fn of_service(console: &Console, name: &ServiceName) -> Result<Self, CommandError> {
-        let (service, events) = show::read(&console.client, name).await?;
-        Ok(Self {
-            actions: failover::form(console, &service).await?,
-            state: html! {
-                (node_table(&[], Some(&service)))
-                (event_table(events.iter().map(show::event_columns)))
-            },
-            rest: Markup::default(),
-        })
-    }
+async fn of_service(console: &Console, name: &ServiceName) -> Result<Markup, CommandError> {
+    let (service, events) = show::read(&console.client, name).await?;
+    Ok(html! {
+        (failover::form(console, &service).await?)
+        div id="state" {
+            (node_table(&[], Some(&service)))
+            (event_table(events.iter().map(show::event_columns)))
+        }
+    })
 }
 
 /// `None` if there is no such app, or the operator may see only its service.
@@ -119,26 +96,7 @@ async fn readable_app(console: &Console, name: &ServiceName) -> Result<Option<Ap
     let key = name.definition_key();
     let exists =
         console.may(Capability::Read, &key).await? && console.client.get(key).await?.is_some();
-    Ok(exists.then(|| App::new(&console.client, &name, "")))
-}
-
-async fn files_and_settings(
-    console: &Console,
-    app: &App,
-    definition: &Definition,
-) -> Result<Markup, CommandError> {
-    let revisions = app.revisions(PAGE_VERSIONS).await?;
-    let properties = html! {
-        @for (what, value) in status::properties(definition) { tr { (cells([what.to_owned(), value])) } }
-    };
-    Ok(html! {
-        h2 { "Files" }
-        (files::show(console, app, &revisions).await?)
-        h2 { "History" }
-        (history::show(console, app, &revisions).await?)
-        h2 { "Definition" }
-        (table(&["Setting", "Value"], "", properties))
-    })
+    Ok(exists.then(|| App::new(&console.client, &name, files::LISTING)))
 }
 
 fn node_table(nodes: &[Node], service: Option<&Service>) -> Markup {
@@ -225,5 +183,3 @@ async fn certificate(console: &Console, app: &App, definition: &Definition) -> M
         }
     }
 }
-
-const PAGE_VERSIONS: u64 = 20;

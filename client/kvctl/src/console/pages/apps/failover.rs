@@ -1,6 +1,6 @@
 //! The buttons of `kvctl service`. Those that interrupt the service ask first.
 
-use holdfast_client::Capability;
+use holdfast_client::{Capability, internal::services::ServiceError};
 use holdfast_model::service::{Event, Service, ServiceName};
 use maud::{Markup, html};
 
@@ -9,6 +9,7 @@ use crate::{
     console::{
         pages::{Outcome, Reply},
         request::Request,
+        shown,
         state::Console,
         view::{Tone, field},
     },
@@ -26,6 +27,7 @@ pub(super) async fn form(console: &Console, service: &Service) -> Result<Markup,
     let stopping = format!("Stop {name}? No node runs it until you start it.");
     Ok(html! {
         form.row method="post" action=(action("move")) data-keep {
+            (shown::field(situation(service)))
             (field("Note for the history", "note", "", ""))
             label {
                 "Target"
@@ -34,7 +36,7 @@ pub(super) async fn form(console: &Console, service: &Service) -> Result<Markup,
                     @for node in service.nodes.keys() { option { (node) } }
                 }
             }
-            span.actions id="buttons" data-live {
+            span.actions id="buttons" {
                 @if state.is_stopped {
                     button formaction=(action("start")) data-confirm={ "Start " (name) "?" } { "Start" }
                 } @else {
@@ -66,7 +68,7 @@ pub(in crate::console) async fn control(console: &Console, request: &Request) ->
             ));
         }
     };
-    console.client.services().change(&name, &event).await?;
+    change(console, request, &name, &event).await?;
     console.refresh_health().await;
     // The agents have yet to act, so this is no success.
     let result = Tone::Neutral.message(format!(
@@ -74,4 +76,37 @@ pub(in crate::console) async fn control(console: &Console, request: &Request) ->
         request.text("action")
     ));
     Ok(Reply::Done(link("apps-show", &name), result))
+}
+
+/// Agents write the state too, so a conflict alone is no reason to refuse.
+async fn change(
+    console: &Console,
+    request: &Request,
+    name: &ServiceName,
+    event: &Event,
+) -> Result<(), CommandError> {
+    let client = &console.client;
+    loop {
+        let (service, _) = client.services().get(name).await?;
+        let change = format!("{name} has been moved, paused, resumed, stopped or started");
+        shown::check(request, situation(&service), change)?;
+        let Some(change) = service.change(event).map_err(ServiceError::from)? else {
+            return Ok(());
+        };
+        let done = client.transact(change.transaction, change.note).await?;
+        if done.succeeded {
+            return Ok(());
+        }
+    }
+}
+
+/// What the buttons act on: where the service runs or is about to run, and what people have asked for.
+fn situation(service: &Service) -> String {
+    let state = &service.state;
+    let node = state
+        .moving
+        .as_ref()
+        .map(|it| &it.to)
+        .or(state.node.as_ref());
+    format!("{node:?} {} {}", state.is_paused, state.is_stopped)
 }

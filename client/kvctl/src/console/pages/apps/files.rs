@@ -1,27 +1,31 @@
 //! The files of an app. Contents and differences are revealed like secrets.
 
-use holdfast_app::{App, Kind};
-use holdfast_client::{Capability, Entry, Revision};
-use maud::{Markup, html};
+use std::sync::Arc;
 
-use super::link;
+use holdfast_app::{App, AppError, Kind};
+use holdfast_client::{Capability, ReadError, Revision};
+use maud::{Markup, html};
+use zeroize::Zeroizing;
+
+use super::{history::History, link};
 use crate::{
     command::app::diff,
     console::{
-        pages::{Outcome, secrets},
+        pages::{Outcome, Reply, secrets},
         request::Request,
-        state::Console,
+        state::{Console, ListedFiles},
         view::{Tone, cells, table},
     },
-    convert::text::size,
+    convert::text::{escape_file, size},
     error::CommandError,
 };
 
 /// Even the names of the files are in a secret.
 pub(super) async fn show(
     console: &Console,
+    request: &Request,
     app: &App,
-    revisions: &[Entry],
+    history: &History,
 ) -> Result<Markup, CommandError> {
     if !console
         .may(Capability::Reveal, &app.name().manifest_key())
@@ -31,8 +35,8 @@ pub(super) async fn show(
             Tone::Neutral.message("Your roles do not allow revealing the files of this app.")
         );
     }
-    // A rule may need a reason, which only the form has.
-    let manifest = app.files().await.map(|it| it.manifest);
+    let listed = list(console, request, app, history.current).await?;
+    let manifest = &listed.manifest;
     let rows = html! {
         @for (path, entry) in manifest.iter().flat_map(|it| &it.entries) {
             @let content = match &entry.kind {
@@ -47,7 +51,7 @@ pub(super) async fn show(
         label {
             "Show"
             select name="what" {
-                @for [new, old] in revisions.array_windows() {
+                @for [new, old] in history.revisions.array_windows() {
                     option value={ (old.modified) ".." (new.modified) } {
                         "Changes from revision " (old.modified) " to " (new.modified)
                     }
@@ -56,14 +60,42 @@ pub(super) async fn show(
             }
         }
     };
-    let problem = manifest
-        .err()
-        .map(|error| error.to_string())
-        .unwrap_or_default();
+    let problem = manifest.as_ref().err().map_or("", String::as_str);
     Ok(html! {
         (secrets::reveal_form(&link("apps-reveal", app.name()), choice))
-        (table(&["Path", "Content", "Mode", "Owner"], &problem, rows))
+        (table(&["Path", "Content", "Mode", "Owner"], problem, rows))
     })
+}
+
+/// Reveals the difference between two revisions.
+pub(super) fn difference_form(app: &App, from: u64, to: Revision) -> Markup {
+    let choice = html! { input type="hidden" name="what" value={ (from) ".." (to) }; };
+    html! {
+        h2 { "Lines that change" }
+        (secrets::reveal_form(&link("apps-reveal", app.name()), choice))
+    }
+}
+
+/// A refresh lists the files again only if they have changed.
+async fn list(
+    console: &Console,
+    request: &Request,
+    app: &App,
+    written: u64,
+) -> Result<Arc<ListedFiles>, CommandError> {
+    let known = console.listed_files.lock().get(app.name()).cloned();
+    if let Some(known) = known.filter(|it| request.is_refresh() && it.written == written) {
+        return Ok(known);
+    }
+    let manifest = match app.files().await {
+        Ok(files) => Ok(files.manifest),
+        Err(error @ AppError::Read(ReadError::Unreachable { .. })) => return Err(error.into()),
+        Err(error) => Err(error.to_string()),
+    };
+    let listed = Arc::new(ListedFiles { written, manifest });
+    let mut known = console.listed_files.lock();
+    known.insert(app.name().clone(), Arc::clone(&listed));
+    Ok(listed)
 }
 
 pub(in crate::console) async fn reveal(console: &Console, request: &Request) -> Outcome {
@@ -71,7 +103,8 @@ pub(in crate::console) async fn reveal(console: &Console, request: &Request) -> 
         &console.client,
         &request.required("name")?,
         &secrets::reason(request)?,
-    );
+    )
+    .without_command_line();
     let what = request.text("what");
     let revision = |text: &str| Revision::new(text.trim().parse().ok()?);
     let range = what.split_once("..");
@@ -81,7 +114,7 @@ pub(in crate::console) async fn reveal(console: &Console, request: &Request) -> 
             .iter()
             .map(|it| format!("{}\n{}", it.summary, it.diff))
             .collect();
-        return Ok(secrets::plaintext(text.as_bytes()));
+        return Ok(readable(&Zeroizing::new(text)));
     }
     let content = app
         .contents(&app.files().await?, |path, _| path == what)
@@ -89,5 +122,15 @@ pub(in crate::console) async fn reveal(console: &Console, request: &Request) -> 
         .pop_first();
     let (_, content) =
         content.ok_or_else(|| CommandError::usage("the app has no such file; reload the page"))?;
-    Ok(secrets::plaintext(&content))
+    Ok(match diff::text_of(&content) {
+        Some(text) => readable(&text),
+        None => secrets::plaintext(&content),
+    })
 }
+
+fn readable(text: &str) -> Reply {
+    secrets::plaintext(Zeroizing::new(escape_file(text)).as_bytes())
+}
+
+/// The reason for listing the files. A rule may demand one, and a person gives hers only for a file that she has chosen.
+pub(super) const LISTING: &str = "the names of the files, for the app's page in the console";

@@ -1,91 +1,91 @@
-//! The revisions of an app, and the return to one of them.
+//! The revisions of an app, a page at a time.
 
-use holdfast_app::{App, AppError, Progress, Publication};
-use holdfast_client::{Capability, Entry};
+use holdfast_app::App;
+use holdfast_client::{Capability, Entry, HistoryOptions, Revision};
 use maud::{Markup, html};
-use parking_lot::Mutex;
 
 use super::link;
 use crate::{
-    command::app::{diff::headline, revert},
     console::{
-        pages::{Outcome, Reply},
         request::Request,
         state::Console,
-        view::{Tone, cells, table},
+        view::{Tone, keys, table},
     },
-    convert::time,
     error::CommandError,
 };
 
-pub(super) async fn show(
-    console: &Console,
-    app: &App,
-    revisions: &[Entry],
-) -> Result<Markup, CommandError> {
-    let (name, key) = (app.name(), app.name().manifest_key());
-    let may_roll_back = console.may(Capability::Write, &key).await?
-        && console.may(Capability::Reveal, &key).await?;
-    let rows = html! {
-        @for (index, entry) in revisions.iter().enumerate() {
-            @let revision = entry.modified.to_string();
-            tr {
-                td { (revision) }
-                td {
-                    @if index == 0 {
-                        (Tone::Neutral.badge("current"))
-                    } @else if may_roll_back {
-                        @let question = format!("Return {name} to the files of revision {revision}? The service is reloaded or restarted with them.");
-                        form method="post" action=(link("apps-rollback", name).with("to", &revision)) data-confirm=(question) {
-                            button { "Roll back" }
-                        }
-                    }
-                }
-                (cells([time::short(entry.at), entry.author.clone(), entry.note.clone()]))
-            }
-        }
-    };
-    Ok(table(
-        &["Revision", "Action", "When (UTC)", "Author", "Note"],
-        "No revisions are kept.",
-        rows,
-    ))
+pub(super) struct History {
+    /// The revision of the present files; 0: there are none.
+    pub(super) current: u64,
+    /// Newest first. If it has one more than a page, that one begins the next page.
+    pub(super) revisions: Vec<Entry>,
+    is_first_page: bool,
 }
 
-/// Answers when the trial has ended. What the service has written stays on its node.
-pub(in crate::console) async fn roll_back(console: &Console, request: &Request) -> Outcome {
-    let to = request
-        .revision("to")?
-        .ok_or_else(|| CommandError::usage("select a revision"))?;
-    let reason = format!("rollback to revision {to} in the console");
-    let app = App::new(&console.client, &request.required("name")?, &reason);
-    let (lines, warnings) = (Mutex::new(Vec::new()), Mutex::new(Vec::new()));
-    let tell = |progress: Progress<'_>| match progress {
-        Progress::Change(path, before, after) => lines.lock().push(headline(path, before, after)),
-        Progress::Info(text) => lines.lock().push(text),
-        Progress::Warning(text) => warnings.lock().push(text),
-    };
-    let result = match Publication::default()
-        .roll_back(&app, Some(to), &tell)
-        .await
-    {
-        Ok(_) => Tone::Good.message(lines.into_inner().join("\n")),
-        Err(AppError::Reverted(revert)) => {
-            let definition = app.definition().await?;
-            Tone::Bad.message(revert::explain(
-                app.name(),
-                &definition,
-                &revert,
-                &[],
-                revert::Origin::History,
-            ))
-        }
-        Err(error) => return Err(error.into()),
-    };
-    console.refresh_health().await;
-    let result = html! {
-        (result)
-        @for warning in warnings.into_inner() { (Tone::Warning.message(warning)) }
-    };
-    Ok(Reply::Done(link("apps-show", app.name()), result))
+impl History {
+    pub(super) async fn read(app: &App, request: &Request) -> Result<Self, CommandError> {
+        let before = request.revision("before")?;
+        Ok(Self {
+            current: app.files_without_manifest().await?.written,
+            revisions: revisions(app, before).await?,
+            is_first_page: before.is_none(),
+        })
+    }
+
+    pub(super) async fn show(&self, console: &Console, app: &App) -> Result<Markup, CommandError> {
+        let (name, key) = (app.name(), app.name().manifest_key());
+        let may_roll_back = console.may(Capability::Write, &key).await?
+            && console.may(Capability::Reveal, &key).await?;
+        let rows = html! {
+            @for entry in self.revisions.iter().take(PAGE_REVISIONS) {
+                tr {
+                    td { (entry.modified) }
+                    td {
+                        @if entry.modified == self.current {
+                            (Tone::Neutral.badge("current"))
+                        } @else if may_roll_back {
+                            a.button href=(link("apps-rollback", name).with("to", entry.modified.to_string())) { "Roll back" }
+                        }
+                    }
+                    (keys::authorship(entry))
+                }
+            }
+        };
+        let headings = ["Revision", "Action", "When (UTC)", "Author", "Note"];
+        let older = self.revisions.get(PAGE_REVISIONS).map(|next| {
+            link("apps-show", name).with("before", (next.modified.get() + 1).to_string())
+        });
+        Ok(html! {
+            (table(&headings, "No revisions are kept.", rows))
+            p.actions {
+                @if !self.is_first_page { a.button href={ (link("apps-show", name)) "#history" } { "Newest revisions" } }
+                @if let Some(older) = older { a.button rel="next" href={ (older) "#history" } { "Older revisions" } }
+            }
+        })
+    }
 }
+
+/// One more than a page of the writes before a revision, newest first.
+pub(super) async fn revisions(
+    app: &App,
+    mut before: Option<Revision>,
+) -> Result<Vec<Entry>, CommandError> {
+    let mut revisions = Vec::new();
+    loop {
+        let options = HistoryOptions {
+            limit: (PAGE_REVISIONS + 1 - revisions.len()) as u64,
+            before,
+            values: false,
+        };
+        let key = app.name().manifest_key();
+        let history = app.client().key_history(key, options).await?;
+        before = history.versions.last().map(|it| it.entry.modified);
+        let written = history.versions.into_iter().filter(|it| !it.deleted);
+        revisions.extend(written.map(|it| it.entry));
+        if !history.more || revisions.len() > PAGE_REVISIONS {
+            return Ok(revisions);
+        }
+    }
+}
+
+pub(super) const PAGE_REVISIONS: usize = 20;

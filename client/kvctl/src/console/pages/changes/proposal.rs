@@ -13,7 +13,8 @@ use crate::{
     console::{
         pages::{Outcome, Reply},
         request::{Link, Request},
-        seen_rollout,
+        rights::KeyRights,
+        shown,
         state::Console,
         view::{Tone, diff::diff, field, keys, shorten, warnings},
     },
@@ -62,10 +63,13 @@ pub(in crate::console::pages) async fn show(console: &Console, request: &Request
     let output = Output::collecting();
     let mut rollout = 0;
     if is_open && may_read {
-        rollout = schemas::warn_about_proposal(&output, &console.client, change).await;
+        let outlook = schemas::warn_about_proposal(&output, &console.client, change).await;
+        let has_secrets = has_its_secrets(console, &found, &output).await?;
+        may_approve = may_approve && has_secrets && !outlook.is_refused;
+        rollout = outlook.rollout;
     }
     let is_own = console.operator.lock().identity == found.author;
-    let action = |page| Link::key(page, &found.key).with("revision", found.revision.to_string());
+    let action = |page| Link::key(page, &found.key);
     let content = html! {
         p { (badge(change.state)) " by " (escape(&authors(&found))) ", " (time::short(found.at)) " UTC" }
         @for text in [&change.note, &change.reason] { @if !text.is_empty() { (Tone::Neutral.quote(text)) } }
@@ -75,10 +79,15 @@ pub(in crate::console::pages) async fn show(console: &Console, request: &Request
         @if is_open && is_own {
             (Tone::Neutral.message("This is your own proposal, so another person has to approve it."))
         } @else if may_approve && may_read {
-            form.actions method="post" action=(action("changes-approve")) { (seen_rollout::field(rollout)) button.primary { "Approve" } }
+            form.actions method="post" action=(action("changes-approve")) {
+                (shown::field(found.revision))
+                (shown::rollout_field(rollout))
+                button.primary { "Approve" }
+            }
         }
         @if may_reject {
             form.row method="post" action=(action("changes-reject")) data-keep {
+                (shown::field(found.revision))
                 (field("Reason", "reason", "", "Why not?"))
                 button { @if is_own { "Withdraw" } @else { "Reject" } }
             }
@@ -106,7 +115,7 @@ pub(in crate::console::pages) async fn propose(
 pub(in crate::console::pages) async fn approve(console: &Console, request: &Request) -> Outcome {
     let found = find_shown(console, request).await?;
     let written = Vec::from_iter(found.change.keys.iter().flat_map(|it| Key::new(&it.key)));
-    seen_rollout::check(console, request, written.iter().collect()).await?;
+    shown::check_rollout(console, request, written.iter().collect()).await?;
     let revision = console.client.changes().approve(&found).await?;
     Ok(done(&found, format!("Applied at revision {revision}.")))
 }
@@ -137,6 +146,23 @@ async fn is_approver(
         .await
 }
 
+/// Warns if a proposed secret has been destroyed or replaced, as far as the operator may list it.
+async fn has_its_secrets(
+    console: &Console,
+    found: &StoredChange,
+    output: &Output,
+) -> Result<bool, CommandError> {
+    for staged in found.change.secret_keys(&found.key).unwrap_or_default() {
+        let rights = KeyRights::ask(console, &staged).await?;
+        let current = rights.current(console, &staged).await?;
+        if rights.may_list && current.is_none_or(|it| it.modified != found.revision) {
+            output.warn("a proposed secret is gone, so the proposal cannot be approved");
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
 fn done(found: &StoredChange, message: String) -> Reply {
     Reply::Done(
         Link::key("changes-proposal", &found.key),
@@ -151,13 +177,8 @@ async fn find(console: &Console, request: &Request) -> Result<StoredChange, Comm
 
 async fn find_shown(console: &Console, request: &Request) -> Result<StoredChange, CommandError> {
     let found = find(console, request).await?;
-    if found.revision.get() == request.required::<u64>("revision")? {
-        Ok(found)
-    } else {
-        Err(CommandError::failed(
-            "someone has decided this proposal meanwhile; nothing was changed, open it again",
-        ))
-    }
+    shown::check(request, found.revision, "someone has decided this proposal")?;
+    Ok(found)
 }
 
 fn name(found: &StoredChange) -> String {

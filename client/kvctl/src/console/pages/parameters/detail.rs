@@ -9,13 +9,12 @@ use crate::{
         pages::{Outcome, Reply},
         request::{Link, Request},
         rights::KeyRights,
-        seen_rollout,
+        shown,
         state::Console,
         view::{Tone, keys, warnings},
     },
     convert::{arguments::expected, text::escape_lines},
     output::Output,
-    remarks,
 };
 
 pub(in crate::console::pages) async fn show(console: &Console, request: &Request) -> Outcome {
@@ -44,7 +43,7 @@ pub(in crate::console::pages) async fn show(console: &Console, request: &Request
         Tone::Neutral.message("Your roles do not allow listing the versions of this key.")
     };
     let output = Output::collecting();
-    let rollout = remarks::warn_before(&output, client, [&key]).await;
+    let rollout = shown::warn_of_rollout(console, &output, &[&key]).await;
     let name = keys::name(key.as_bytes());
     let content = html! {
         div.toolbar {
@@ -52,11 +51,11 @@ pub(in crate::console::pages) async fn show(console: &Console, request: &Request
             @if let Some(revision) = revision.filter(|_| may_delete) {
                 form method="post" action=(Link::key("parameters-delete", &key)) data-confirm={ "Delete " (name) "?" } {
                     input type="hidden" name="revision" value=(revision);
-                    (seen_rollout::field(rollout))
+                    (shown::rollout_field(rollout))
                     button.danger { "Delete" }
                 }
             }
-            (encrypt::button(&rights, current.as_ref(), seen_rollout::field(rollout)))
+            (encrypt::button(&rights, current.as_ref(), shown::rollout_field(rollout)))
             @if may_edit {
                 a.button.primary href=(Link::key("parameters-edit", &key)) {
                     @if current.is_some() || !rights.may_list { "Edit" } @else { "Create" }
@@ -90,7 +89,7 @@ pub(in crate::console::pages) async fn show(console: &Console, request: &Request
 /// Deletes the key, unless it has changed since the page was shown.
 pub(in crate::console::pages) async fn delete(console: &Console, request: &Request) -> Outcome {
     let key = request.key()?;
-    seen_rollout::check(console, request, vec![&key]).await?;
+    shown::check_rollout(console, request, vec![&key]).await?;
     let options = DeleteOptions {
         expected: Some(expected(request.required("revision")?)),
         ..DeleteOptions::default()

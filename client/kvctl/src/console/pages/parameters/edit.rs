@@ -12,12 +12,13 @@ use maud::html;
 use super::{draft::Draft, encryption, history};
 use crate::{
     console::{
+        names,
         pages::{Outcome, Reply, changes::proposal::propose},
         request::{Link, Request},
         rights::{KeyRights, Way, may_not_write},
-        seen_rollout,
+        shown,
         state::Console,
-        view::{Tone, diff::diff, keys, warnings},
+        view::{Tone, diff::diff, keys, typed_mark, warnings},
     },
     convert::{
         time,
@@ -26,7 +27,6 @@ use crate::{
     error::CommandError,
     output::Output,
     plain_write::PlainWrite,
-    remarks,
     schemas::{Schemas, warn_about_refused},
 };
 
@@ -140,7 +140,7 @@ async fn write(
         };
         return propose(console, key, values, secrets, note).await.map(Some);
     }
-    if seen_rollout::check(console, request, vec![key])
+    if shown::check_rollout(console, request, vec![key])
         .await
         .is_err()
     {
@@ -190,7 +190,8 @@ async fn difference(console: &Console, key: &Key, draft: &mut Draft) -> Outcome 
     let output = Output::collecting();
     schemas.warn_about_unknown(&output, [key]);
     crate::similar_keys::warn(&output, &console.client, [key]).await;
-    let rollout = remarks::warn_before(&output, &console.client, [key]).await;
+    names::warn_unless_reported(&output, &console.client, key).await;
+    let rollout = shown::warn_of_rollout(console, &output, &[key]).await;
     if !target.rights.may_read && (current.is_some() || !target.rights.may_list) {
         output.warn("your roles do not allow reading the value that this replaces");
     }
@@ -204,7 +205,7 @@ async fn difference(console: &Console, key: &Key, draft: &mut Draft) -> Outcome 
         warn_about_refused(&output, &console.client, [(key, Some(&value))]).await;
     }
     let offer = html! {
-        (seen_rollout::field(rollout))
+        (shown::rollout_field(rollout))
         @if is_offered {
             (Tone::Neutral.message("This looks like a secret. If you encrypt it, services need the right to reveal it."))
             (encryption::choice("Store it", STORE_FIELD))
@@ -296,6 +297,7 @@ fn new_key(key: &str, draft: &Draft, cancel: &Link, error: Option<CommandError>)
             input name="key" value=(key) autocomplete="off" spellcheck="false" required autofocus;
             small { "Add @role:NAME or @node:NAME for a value that applies only there." }
         }
+        (typed_mark())
     };
     let form = draft.editor(&Link::to("parameters-review"), cancel, above);
     Reply::with_status(status(error.as_ref()), "New setting", form)

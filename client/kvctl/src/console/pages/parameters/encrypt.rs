@@ -10,7 +10,7 @@ use crate::{
         pages::{Outcome, Reply, changes::proposal::propose},
         request::{Link, Request},
         rights::{KeyRights, Way, may_not_write},
-        seen_rollout,
+        shown,
         state::Console,
         view::{Tone, keys},
     },
@@ -49,7 +49,7 @@ pub(in crate::console::pages) async fn save(console: &Console, request: &Request
     if way == Way::Propose {
         return propose(console, &key, Vec::new(), vec![(key.clone(), secret)], note).await;
     }
-    seen_rollout::check(console, request, vec![&key]).await?;
+    shown::check_rollout(console, request, vec![&key]).await?;
     let options = SecretPutOptions {
         expected: Some(expected(revision)),
         note,

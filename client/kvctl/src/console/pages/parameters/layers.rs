@@ -9,7 +9,7 @@ use crate::{
     command::config::{
         explain::{
             self,
-            reader::{Reader, reports},
+            reader::{Reader, overridden, reports},
         },
         fleet::show::problems,
     },
@@ -127,12 +127,20 @@ async fn of_asked_reader(
         roles: roles.map(str::to_owned).collect(),
         instance: None,
     };
-    let applies = if reader == Reader::default() {
-        "applies unless a layer for a node or a role does"
-    } else {
-        "applies"
-    };
     let reader = reader.completed(reports);
+    let mut doubts = Vec::from_iter(reader.doubt(reports));
+    for instance in overridden(reports, reader.node.as_deref()) {
+        doubts.push(format!(
+            "{instance} uses an emergency override, which takes precedence over all layers"
+        ));
+    }
+    let applies = if !doubts.is_empty() {
+        Tone::Warning.badge("may apply")
+    } else if reader == Reader::default() {
+        Tone::Good.badge("applies unless a layer for a node or a role does")
+    } else {
+        Tone::Good.badge("applies")
+    };
     let (layers, canaries) = reader.layers(&console.client, key, reports).await?;
     let rows = html! {
         @for layer in layers.entries.iter().rev() {
@@ -141,7 +149,7 @@ async fn of_asked_reader(
                 td { a href=(Link::key("parameters-key", &layer.entry.key)) { (name) } }
                 td.wrap { code { (keys::preview(layer.entry.value.as_ref())) } }
                 td.wrap.faint {
-                    @if layer.counts { (Tone::Good.badge(applies)) }
+                    @if layer.counts { (applies) }
                     @else if layer.applies { "a higher layer takes precedence" }
                     @else if name == "rollout" && canaries.is_empty() { "for no instance yet" }
                     @else if name == "rollout" { "for " (escape(&canaries.join(", "))) }
@@ -157,6 +165,13 @@ async fn of_asked_reader(
             (field("with the roles", "roles", &typed, "Those that it reports"))
             button { "Show what applies" }
         }
+        @if let Some(node) = &reader.node {
+            p.faint id="asked" {
+                "For the node " (escape(node))
+                @if reader.roles.is_empty() { ", without roles:" } @else { ", with the roles " (escape(&reader.roles.join(", "))) ":" }
+            }
+        }
+        @for doubt in doubts { (Tone::Warning.message(doubt)) }
         (table(&["Layer", "Value", "State"], "No layer sets this key.", rows))
         @for key in &layers.odd {
             (Tone::Warning.message(format!("{key} is another setting, and no override: an override ends in @role:NAME or @node:NAME.")))

@@ -8,18 +8,17 @@ use crate::{
         pages::{Outcome, Reply, parameters::detail},
         request::{Link, Request},
         rights::KeyRights,
-        seen_rollout,
+        shown,
         state::Console,
         view::{Tone, field, keys, select, warnings},
     },
     error::CommandError,
     output::Output,
-    remarks,
 };
 
 pub(super) async fn delete_button(console: &Console, entry: &Entry) -> Markup {
     let output = Output::collecting();
-    let rollout = remarks::warn_before(&output, &console.client, [&entry.key]).await;
+    let rollout = shown::warn_of_rollout(console, &output, &[&entry.key]).await;
     let name = keys::name(entry.key.as_bytes());
     let mut question =
         format!("Delete {name}? Its overrides stay, and its versions stay in the history.");
@@ -30,7 +29,7 @@ pub(super) async fn delete_button(console: &Console, entry: &Entry) -> Markup {
         Link::key("secrets-delete", &entry.key).with("revision", entry.modified.to_string());
     html! {
         form method="post" action=(action) data-confirm=(question) {
-            (seen_rollout::field(rollout))
+            (shown::rollout_field(rollout))
             button.danger { "Delete" }
         }
     }
@@ -61,7 +60,7 @@ pub(in crate::console::pages) async fn confirm(console: &Console, request: &Requ
     let (output, mut rollout) = (Output::collecting(), 0);
     if may_be_current(console, &key, revision).await? {
         output.warn("destroying the current version also deletes the key, so agents and services drop the secret");
-        rollout = remarks::warn_before(&output, &console.client, [&key]).await;
+        rollout = shown::warn_of_rollout(console, &output, &[&key]).await;
     }
     let content = html! {
         form.card.stack method="post" action=(link(&key, revision)) {
@@ -70,7 +69,7 @@ pub(in crate::console::pages) async fn confirm(console: &Console, request: &Requ
                 "and people who have revealed it still know it. Change the password where it is used, too."
             }
             (warnings(output))
-            (seen_rollout::field(rollout))
+            (shown::rollout_field(rollout))
             p { "An override for a node or a role may have the same value. To compare them, you must be allowed to reveal both." }
             (select("Overrides", "overrides", Some("destroy those with the same value"), &[DESTROY_ALL, KEEP_ALL], ""))
             (field("Note for the history, not encrypted", "note", "", "Why is it destroyed?"))
@@ -87,7 +86,7 @@ pub(in crate::console::pages) async fn confirm(console: &Console, request: &Requ
 pub(in crate::console::pages) async fn destroy(console: &Console, request: &Request) -> Outcome {
     let (key, revision) = (request.key()?, revision(request)?);
     if may_be_current(console, &key, revision).await? {
-        seen_rollout::check(console, request, vec![&key]).await?;
+        shown::check_rollout(console, request, vec![&key]).await?;
     }
     let result = destroy_version(console, request, &key, revision).await?;
     Ok(Reply::Done(Link::key("secrets-key", &key), result))

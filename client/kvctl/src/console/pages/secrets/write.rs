@@ -5,16 +5,18 @@ use maud::{Markup, html};
 
 use crate::{
     console::{
+        names,
         pages::{Outcome, Reply, changes::proposal::propose},
         request::{Link, Request},
         rights::{KeyRights, Way, may_not_write},
+        shown,
         state::Console,
-        view::{Tone, field, warnings},
+        view::{Tone, field, typed_mark, warnings},
     },
     error::CommandError,
     output::Output,
     plain_write::check_key_of_secret,
-    remarks, similar_keys,
+    similar_keys,
 };
 
 pub(in crate::console::pages) fn create(request: &Request) -> Reply {
@@ -23,6 +25,7 @@ pub(in crate::console::pages) fn create(request: &Request) -> Reply {
             "Key"
             input name="key" value=(request.text("prefix")) autocomplete="off" spellcheck="false" required autofocus;
         }
+        (typed_mark())
     };
     Reply::page(
         "New secret",
@@ -66,6 +69,7 @@ pub(in crate::console::pages) async fn save(console: &Console, request: &Request
     };
     let output = Output::collecting();
     similar_keys::warn(&output, &console.client, [&key]).await;
+    names::warn_unless_reported(&output, &console.client, &key).await;
     let saved = Tone::Good.message(format!("Saved at revision {revision}."));
     let result = html! { (saved) (warnings(output)) };
     Ok(Reply::Done(Link::key("secrets-key", &key), result))
@@ -74,7 +78,7 @@ pub(in crate::console::pages) async fn save(console: &Console, request: &Request
 /// This form has no review that could warn.
 async fn check_no_rollout(console: &Console, key: &Key) -> Result<(), CommandError> {
     let output = Output::collecting();
-    remarks::warn_before(&output, &console.client, [key]).await;
+    shown::warn_of_rollout(console, &output, &[key]).await;
     match output.into_warnings().first() {
         Some(warning) => Err(CommandError::failed(format!(
             "{warning}; nothing was saved, wait for its end or revert it on the page Changes"
@@ -101,7 +105,8 @@ fn form(action: &Link, above: Markup, revision: u64, label: &str) -> Markup {
     html! {
         form.card.stack id="write" method="post" action=(action) data-keep {
             (above)
-            input type="hidden" name="replaces" value=(revision);
+            // The page cannot show a newer secret, so a refresh must not agree to replace it.
+            input type="hidden" name="replaces" value=(revision) data-own;
             label {
                 "New secret"
                 textarea.concealed name="secret" rows="2" autocomplete="off" spellcheck="false" required {}
