@@ -184,17 +184,41 @@ impl TransitClient {
     /// ```
     pub async fn rotate(&self, name: &TransitName, note: &str) -> Result<u32, TransitError> {
         loop {
-            let key = self.get(name).await?;
-            let loss = self.last_loss(name).await?;
-            let version = key.next_version(loss.revision, loss.lost_before);
-            let version = version.ok_or_else(|| {
-                TransitError::NotPossible(format!("{name} has no version left; use another key"))
-            })?;
-            match self.add(name, version, note).await {
-                Err(WriteError::Conflict { .. }) => {}
-                added => return Ok(added.map(|()| version)?),
+            match self.add_version(&self.get(name).await?, note).await {
+                Err(TransitError::Changed(_)) => {}
+                added => return added,
             }
         }
+    }
+
+    /// Rotates a named key only if `latest` is still its [latest](KeyVersions::latest) version, and returns the new number.
+    ///
+    /// Pass the version that a page has shown. Two people who press its button then add one version, not two.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`TransitError::Changed`] if the key has another latest version, and the errors of [`rotate`](Self::rotate).
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let name = "billing-data".parse()?;
+    /// let shown = client.transit().get(&name).await?.latest();
+    /// client.transit().rotate_from(&name, shown, "from the admin page").await?;
+    /// # Ok(()) }
+    /// ```
+    pub async fn rotate_from(
+        &self,
+        name: &TransitName,
+        latest: u32,
+        note: &str,
+    ) -> Result<u32, TransitError> {
+        let key = self.get(name).await?;
+        if key.latest() != latest {
+            return Err(TransitError::Changed(name.clone()));
+        }
+        self.add_version(&key, note).await
     }
 
     /// Activates the newest version of a named key at once. A holder that lacks the version cannot decrypt new data until
@@ -435,18 +459,26 @@ impl TransitClient {
         })
     }
 
-    async fn add(&self, name: &TransitName, version: u32, note: &str) -> Result<(), WriteError> {
+    /// Adds the version that follows those of `key`, unless someone else has added it.
+    async fn add_version(&self, key: &KeyVersions, note: &str) -> Result<u32, TransitError> {
+        let name = &key.name;
+        let loss = self.last_loss(name).await?;
+        let version = key.next_version(loss.revision, loss.lost_before);
+        let version = version.ok_or_else(|| {
+            TransitError::NotPossible(format!("{name} has no version left; use another key"))
+        })?;
         let options = SecretPutOptions {
             expected: Some(Expected::Absent),
             note: note.to_owned(),
             ..SecretPutOptions::default()
         };
-        let key = name.version_key(version);
-        self.0
-            .secrets()
-            .put_with(key, new_secret(), options)
-            .await
-            .map(drop)
+        let secrets = self.0.secrets();
+        let added = secrets.put_with(name.version_key(version), new_secret(), options);
+        match added.await {
+            Ok(_) => Ok(version),
+            Err(WriteError::Conflict { .. }) => Err(TransitError::Changed(name.clone())),
+            Err(error) => Err(error.into()),
+        }
     }
 
     async fn destroy_version(

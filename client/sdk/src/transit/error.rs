@@ -26,6 +26,9 @@ pub enum TransitError {
     /// A key with this name exists already.
     #[error("the key {0} exists already; rotate it to add a version")]
     Exists(TransitName),
+    /// The key has another latest version than [the caller has named](super::TransitClient::rotate_from). Nothing was changed.
+    #[error("the key {0} was rotated in the meantime, so it was not rotated again")]
+    Changed(TransitName),
     /// The version of the key was retired, or never existed.
     #[error(
         "the key {name} has no version {version}: it was retired, or the data is from another key or cluster"
