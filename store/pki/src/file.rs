@@ -109,8 +109,9 @@ impl Found {
     ) -> Result<(), CertificateError> {
         if section.body.contains("Proc-Type:") {
             return Err(CertificateError::Password(
-                "the private key is encrypted in OpenSSL's outdated way, with MD5; convert it with `openssl pkcs8 \
-                 -topk8 -in FILE -out new.key`",
+                "the private key is encrypted in OpenSSL's outdated format (\"Proc-Type: 4,ENCRYPTED\"), which is not \
+                 supported with any password; ask whoever gave you the key for a .pfx file with the certificate and \
+                 the key, or convert the key on your own computer with `openssl pkcs8 -topk8 -in FILE -out new.key`",
             ));
         }
         match section.label {
