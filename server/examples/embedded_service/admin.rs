@@ -1,11 +1,10 @@
 //! What the admin page can do with the settings, the key and backups.
 
-use std::sync::atomic::Ordering;
-
 use axum::extract::{Path, State};
+use holdfast_server::client::transit::TransitError;
 use serde_json::json;
 
-use crate::answer::{Answer, invalid, not_saved, unavailable};
+use crate::answer::{Answer, conflict, invalid, not_read, not_saved, not_written, unavailable};
 use crate::{KEY, PREFIX, Shop, sign_in::Person};
 
 pub(crate) async fn show(shop: State<Shop>) -> Answer<String> {
@@ -36,50 +35,39 @@ pub(crate) async fn undo(
 
 pub(crate) async fn history(shop: State<Shop>) -> Answer<String> {
     let changes = shop.client.config_history(PREFIX).await;
-    let changes = changes.map_err(unavailable)?.into_iter().map(|change| {
+    let changes = changes.map_err(not_read)?.into_iter().map(|change| {
         let (revision, at) = (change.revision.get(), change.at.as_millis());
         json!({ "revision": revision, "at": at, "fields": change.fields, "by": change.note })
     });
     Ok(json!(Vec::from_iter(changes)).to_string())
 }
 
-pub(crate) async fn rotate_key(shop: State<Shop>, person: Person) -> Answer<String> {
+/// `shown` is the latest version on the page, so two requests from one state rotate once.
+pub(crate) async fn rotate_key(
+    shop: State<Shop>,
+    person: Person,
+    shown: Path<u32>,
+) -> Answer<String> {
     let name = KEY.parse().map_err(invalid)?;
-    let version = shop.client.transit().rotate(&name, &person).await;
-    Ok(version.map_err(unavailable)?.to_string())
+    let transit = shop.client.transit();
+    match transit.rotate_from(&name, *shown, &person).await {
+        Ok(version) => Ok(version.to_string()),
+        Err(error @ TransitError::Changed(_)) => Err(conflict(error)),
+        Err(TransitError::Read(error)) => Err(not_read(error)),
+        Err(TransitError::Write(error)) => Err(not_written(error)),
+        Err(error) => Err(unavailable(error)),
+    }
 }
 
 pub(crate) async fn download_backup(shop: State<Shop>) -> Answer<Vec<u8>> {
     let backups = shop.client.backups();
-    let made = backups.create(None).await.map_err(unavailable)?.backup;
+    let made = backups.create(None).await.map_err(not_written)?.backup;
     let test_restore = backups.verify(made.member, &made.name, true);
-    test_restore.await.map_err(unavailable)?;
+    test_restore.await.map_err(not_read)?;
     let parts = backups.fetch(made.member, &made.name).await;
-    let (mut parts, mut file) = (parts.map_err(unavailable)?, Vec::new());
-    while let Some(part) = parts.next().await.map_err(unavailable)? {
+    let (mut parts, mut file) = (parts.map_err(not_read)?, Vec::new());
+    while let Some(part) = parts.next().await.map_err(not_read)? {
         file.extend(part);
     }
     Ok(file)
-}
-
-/// Needs no majority, so the page can tell why it cannot save.
-pub(crate) async fn status(shop: State<Shop>) -> Answer<String> {
-    let health = shop.client.cluster().health().await.map_err(unavailable)?;
-    let mut findings = shop.settings.problems();
-    // The solutions of findings are commands, which the customer does not have. A rejection names keys, and its report comes late.
-    let of_cluster = health
-        .findings
-        .into_iter()
-        .filter(|it| it.id != "client-rejected");
-    findings.extend(of_cluster.map(|it| it.description));
-    let web = shop.certificate.status();
-    findings.extend(web.problem);
-    let status = json!({
-        "findings": findings,
-        "is_set_up": shop.settings.current().is_some(),
-        "certificate": web.certificate.subject,
-        "key": shop.key.versions().await.ok().map(|key| key.active),
-        "runs_job": shop.runs_job.load(Ordering::Relaxed),
-    });
-    Ok(status.to_string())
 }

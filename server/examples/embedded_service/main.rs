@@ -25,10 +25,12 @@
 mod admin;
 mod answer;
 mod certificate;
+mod certificate_files;
 mod job;
 mod server;
 mod settings;
 mod sign_in;
+mod status;
 
 use std::io::{self, Write as _};
 use std::{env, fmt::Display, sync::Arc, sync::atomic::AtomicBool};
@@ -100,7 +102,7 @@ async fn main() -> anyhow::Result<()> {
 async fn open(node: &Node) -> anyhow::Result<Shop> {
     let (client, web) = (node.client(), CERTIFICATE.parse()?);
     let first = IssueCertificate {
-        names: vec!["localhost".into()],
+        names: vec![FIRST_HOST.into()],
         ..IssueCertificate::default()
     };
     client.certificates().create_if_absent(&web, first).await?;
@@ -124,4 +126,6 @@ const USAGE: &str =
     "usage: embedded_service DIR HTTPS_ADDRESS REPLICA_ADDRESS [replace | recover | restore FILE]";
 const PREFIX: &str = "shop/";
 const CERTIFICATE: &str = "web";
+/// The name in the certificate that serves until the first upload.
+const FIRST_HOST: &str = "localhost";
 const KEY: &str = "reports";

@@ -8,7 +8,7 @@ use hyper_util::{rt::TokioIo, rt::TokioTimer, service::TowerToHyperService};
 use tokio::{net::TcpListener, time};
 
 use crate::answer::{Answer, unavailable};
-use crate::{Shop, admin, certificate, say, sign_in};
+use crate::{Shop, admin, certificate, say, sign_in, status};
 
 pub(crate) async fn serve(address: &str, shop: &Shop, password: &str) -> anyhow::Result<()> {
     let password = blake3::hash(password.as_bytes());
@@ -17,13 +17,18 @@ pub(crate) async fn serve(address: &str, shop: &Shop, password: &str) -> anyhow:
         .route("/history", get(admin::history))
         .route("/undo/{revision}", post(admin::undo))
         .route("/certificate", put(certificate::upload))
-        .route("/key", post(admin::rotate_key))
+        .route("/certificate/{fingerprint}", put(certificate::go_back))
+        .route("/key/{shown}", post(admin::rotate_key))
         .route("/backup", post(admin::download_backup))
-        .route("/status", get(admin::status))
+        .route("/status", get(status::show))
         // The routes above need the password.
         .route_layer(middleware::from_fn_with_state(password, sign_in::check))
         .route("/", get(Html(include_str!("page.html"))))
         .route("/page.mjs", get((JAVASCRIPT, include_str!("page.mjs"))))
+        .route(
+            "/request.mjs",
+            get((JAVASCRIPT, include_str!("request.mjs"))),
+        )
         .route("/greeting", get(greeting))
         .route("/ready", get(ready))
         .with_state(shop.clone());

@@ -6,14 +6,14 @@ mod renaming;
 mod set_up;
 mod shop;
 
-use std::fs;
+use std::{fs, thread};
 
 use holdfast_client::{Client, Context};
-use holdfast_tests::harness::wait;
+use holdfast_tests::harness::{Folder, wait};
 use rustix::process::Signal;
 use serde_json::json;
 
-use self::shop::{PASSWORD, Site, TIMEOUT, new_certificate};
+use self::shop::{PASSWORD, Shop, Site, TIMEOUT, new_certificate};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_shops_share_settings_and_certificate_and_survive_the_loss_of_one() {
@@ -38,11 +38,23 @@ async fn three_shops_share_settings_and_certificate_and_survive_the_loss_of_one(
 
     let files = new_certificate(&site.folder, "uploaded");
     let certificate = fs::read_to_string(&files[0]).unwrap();
-    assert_eq!(shops[0].upload(&files[..1], None).0, 422);
-    assert_eq!(shops[0].upload(&files, None).0, 200);
+    assert_eq!(shops[0].upload(&files[..1], None).await.0, 422);
+    assert_eq!(shops[0].upload(&files, None).await.0, 200);
     for shop in &shops {
         shop.wait_for_certificate(&certificate).await;
     }
+
+    let rotate = |shop: &Shop| shop.send("POST", "/key/1", "").unwrap().0;
+    assert_eq!(at_once(&shops, rotate), [200, 409, 409]);
+    assert_eq!(shops[0].stored().await["latest_key"], 2);
+    let shown = shops[0].stored().await["fingerprint"].take();
+    let upload = |shop: &Shop| {
+        let folder = Folder::new().unwrap();
+        let files = new_certificate(&folder, "another");
+        shop.upload_over(&shown, &files, None).0
+    };
+    assert_eq!(at_once(&shops, upload), [200, 409, 409]);
+    assert_eq!(shops[0].upload(&files, None).await.0, 200);
 
     let mut killed = shops.remove(shop::job_runner(&shops).await);
     killed.process.kill();
@@ -82,7 +94,11 @@ async fn the_survivor_of_two_shops_stays_ready_and_restarts() {
     .unwrap();
     assert_eq!(survivor.send("GET", "/ready", "").unwrap().0, 200);
     form["settings"]["greeting"] = json!("alone");
-    assert_eq!(survivor.save(&form).0, 503);
+    let (status, message) = survivor.save(&form);
+    assert!(
+        status == 503 && message.starts_with("too few nodes"),
+        "{message}"
+    );
 
     survivor.process.kill();
     let survivor = site.start(1);
@@ -107,7 +123,8 @@ async fn a_shop_needs_its_password_for_the_admin_routes_and_a_secret_to_start() 
         ("GET", "/history"),
         ("POST", "/undo/1"),
         ("PUT", "/certificate"),
-        ("POST", "/key"),
+        ("PUT", "/certificate/00"),
+        ("POST", "/key/1"),
         ("POST", "/backup"),
         ("GET", "/status"),
     ] {
@@ -163,6 +180,16 @@ async fn a_shop_restores_a_backup_with_rejected_settings_and_starts_as_it_ran() 
     restored.wait_for_greeting("hello").await;
     let findings = restored.json("/status").await["findings"].to_string();
     assert!(findings.contains("report minutes"), "{findings}");
+}
+
+/// Sends a request to all shops at the same time, and returns the statuses in ascending order.
+fn at_once(shops: &[Shop], request: impl Fn(&Shop) -> u16 + Sync) -> Vec<u16> {
+    let mut statuses = thread::scope(|scope| {
+        let threads = Vec::from_iter(shops.iter().map(|shop| scope.spawn(|| request(shop))));
+        Vec::from_iter(threads.into_iter().map(|thread| thread.join().unwrap()))
+    });
+    statuses.sort_unstable();
+    statuses
 }
 
 const MAIL_PASSWORD: &str = "the password of the mail server";

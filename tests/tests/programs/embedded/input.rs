@@ -4,7 +4,7 @@ use holdfast_client::{Client, Context, LockOptions};
 use holdfast_tests::harness::Folder;
 use serde_json::json;
 
-use super::shop::{Site, new_certificate, new_certificate_with, openssl};
+use super::shop::{Site, certificate_for, new_certificate, new_certificate_with, openssl};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_shop_takes_only_certificates_that_browsers_can_use() {
@@ -30,11 +30,21 @@ async fn a_shop_takes_only_certificates_that_browsers_can_use() {
         ),
     ] {
         let files = new_certificate_with(&site.folder, "shop", options);
-        let (status, message) = shop.upload(&files, None);
+        let (status, message) = shop.upload(&files, None).await;
         let expected = if cause.is_some() { 422 } else { 200 };
         assert_eq!(status, expected, "{options}: {message}");
         assert!(cause.is_none_or(|it| message.contains(it)), "{message}");
     }
+
+    // Another node may be reached by the name that the second certificate lacks.
+    let both = certificate_for(&site.folder, "both", "IP:127.0.0.1,DNS:b.example", false);
+    assert_eq!(shop.upload(&both, None).await.0, 200);
+    let one = certificate_for(&site.folder, "one", "IP:127.0.0.1", false);
+    let (status, message) = shop.upload(&one, None).await;
+    assert!(
+        status == 428 && message.contains("not valid for b.example"),
+        "{message}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -47,8 +57,18 @@ async fn a_shop_blames_the_input_for_what_the_store_refuses() {
         &site.folder,
         "x509 -in web.crt -signkey web.key -days 0 -out web.crt",
     );
-    let (status, message) = shop.upload(&files, None);
+    let (status, message) = shop.upload(&files, None).await;
     assert!(status == 422 && message.contains("expired"), "{message}");
+    openssl(
+        &site.folder,
+        "pkey -in web.key -traditional -aes256 -passout pass:geheim -out old.key",
+    );
+    let files = ["web.crt", "old.key"].map(|name| site.folder.join(name));
+    let (status, message) = shop.upload(&files, Some("geheim")).await;
+    assert_eq!(status, 422);
+    for part in ["old.key", "outdated format", "for a .pfx file"] {
+        assert!(message.contains(part), "{message}");
+    }
     let with_large = |field: &str| {
         let mut form = form.clone();
         form["settings"][field] = json!("x".repeat(1024 * 1024 + 1));
@@ -100,7 +120,7 @@ async fn a_shop_takes_the_files_that_companies_hand_out_with_their_chain() {
         &format!("{new} -subj /CN=issuer -CA root.crt -CAkey root.key -keyout ca.key -out ca.crt"),
         &format!(
             "{new} -subj /CN=shop -CA ca.crt -CAkey ca.key -keyout web.key -out web.crt \
-             -addext subjectAltName=DNS:localhost -addext basicConstraints=CA:FALSE"
+             -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE"
         ),
         "pkcs12 -export -in web.crt -inkey web.key -certfile ca.crt -passout pass:geheim -out all.pfx",
         "pkcs8 -topk8 -in web.key -passout pass:geheim -out encrypted.key",
@@ -116,11 +136,11 @@ async fn a_shop_takes_the_files_that_companies_hand_out_with_their_chain() {
     ] {
         let files = Vec::from_iter(names.iter().map(|name| site.folder.join(name)));
         if password.is_some() {
-            let (status, message) = shop.upload(&files, None);
+            let (status, message) = shop.upload(&files, None).await;
             assert!(status == 422 && message.contains("password"), "{message}");
-            assert_eq!(shop.upload(&files, Some("wrong")).0, 422);
+            assert_eq!(shop.upload(&files, Some("wrong")).await.0, 422);
         }
-        let (status, message) = shop.upload(&files, password);
+        let (status, message) = shop.upload(&files, password).await;
         assert_eq!(status, 200, "{names:?}: {message}");
         let stored = client.certificates().get(&"web".parse().unwrap()).await;
         let chain = stored.unwrap().unwrap().chain.unwrap().unwrap();
@@ -128,6 +148,9 @@ async fn a_shop_takes_the_files_that_companies_hand_out_with_their_chain() {
         assert!(subjects[1].contains("issuer"), "{names:?}: {subjects:?}");
         // The next upload must bring its own chain.
         let other = Folder::new().unwrap();
-        assert_eq!(shop.upload(&new_certificate(&other, "other"), None).0, 200);
+        assert_eq!(
+            shop.upload(&new_certificate(&other, "other"), None).await.0,
+            200
+        );
     }
 }

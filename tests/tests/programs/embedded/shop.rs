@@ -136,14 +136,38 @@ impl Shop {
         self.send("PUT", "/settings", &form.to_string()).unwrap()
     }
 
-    pub(super) fn upload(&self, files: &[PathBuf], password: Option<&str>) -> (u16, String) {
+    /// Uploads as a page does that shows the present certificate.
+    pub(super) async fn upload(&self, files: &[PathBuf], password: Option<&str>) -> (u16, String) {
+        self.upload_over(&self.stored().await["fingerprint"], files, password)
+    }
+
+    pub(super) fn upload_over(
+        &self,
+        shown: &Json,
+        files: &[PathBuf],
+        password: Option<&str>,
+    ) -> (u16, String) {
         let files = files.iter().map(|file| {
             let name = file.file_name().unwrap().to_str();
             json!({ "name": name, "base64": BASE64_STANDARD.encode(fs::read(file).unwrap()) })
         });
-        let upload = json!({ "files": Vec::from_iter(files), "password": password });
+        let upload = json!({
+            "files": Vec::from_iter(files),
+            "password": password,
+            "shown": shown,
+            "host": "127.0.0.1",
+            "is_confirmed": false,
+        });
         let answer = self.send("PUT", "/certificate", &upload.to_string());
         answer.unwrap()
+    }
+
+    /// The part of the status that needs a majority.
+    pub(super) async fn stored(&self) -> Json {
+        let stored = wait::until("the stored state", TIMEOUT, || async {
+            Some(self.json("/status").await["stored"].take()).filter(Json::is_object)
+        });
+        stored.await.unwrap()
     }
 
     /// Repeats the request until it succeeds.
@@ -208,6 +232,21 @@ pub(super) fn new_certificate_with(folder: &Folder, subject: &str, options: &str
     let output = openssl.current_dir(folder.path()).output().unwrap();
     assert!(output.status.success(), "{output:?}");
     ["web.crt", "web.key"].map(|name| folder.join(name))
+}
+
+/// The files of a self-signed certificate with these alternative names.
+pub(super) fn certificate_for(
+    folder: &Folder,
+    subject: &str,
+    names: &str,
+    is_ca: bool,
+) -> [PathBuf; 2] {
+    let arguments = format!(
+        "req -x509 -nodes -days 365 -newkey ec -pkeyopt group:P-256 -keyout {subject}.key -out {subject}.crt \
+         -subj /CN={subject} -addext subjectAltName={names} -addext basicConstraints=CA:{is_ca}"
+    );
+    openssl(folder, &arguments);
+    ["crt", "key"].map(|extension| folder.join(format!("{subject}.{extension}")))
 }
 
 /// Runs OpenSSL in the folder.
