@@ -151,10 +151,14 @@ fn lead_to(link: &Link, request: &Request) -> Response {
 }
 
 /// The cluster tells such an identity nothing, which must not look like an empty and healthy cluster.
-fn without_role() -> Reply {
-    let message = Tone::Bad.message(
-        "You have no role, so the state of the cluster is unknown to you. Ask an administrator to grant you one.",
-    );
+fn without_role(console: &Console) -> Reply {
+    let message = html! {
+        p.message.bad role="alert" {
+            "You have no role, so the state of the cluster is unknown to you. Ask an administrator to grant you one."
+            // A sign-in brings the roles of new groups.
+            @if console.session_end.is_some() { " Then " a href="/sign-in" { "sign in again" } "." }
+        }
+    };
     Reply::with_status(StatusCode::FORBIDDEN, "You have no role", message)
 }
 
@@ -163,7 +167,7 @@ async fn route(console: &Console, method: &str, page: &str, request: &Request) -
     // Boxing keeps the compiler from merging all pages into one state machine.
     let reply = match (method, page) {
         ("GET", "") => return Ok(Reply::redirect(&Link::to(console.home()))),
-        ("GET", _) if console.monitor.lock().has_no_role() => return Ok(without_role()),
+        ("GET", _) if console.monitor.lock().has_no_role() => return Ok(without_role(console)),
         ("GET", "overview") => return Ok(overview::show(console)),
         ("GET", "apps" | "services") => apps::list(console).boxed(),
         ("GET", "apps-show" | "services-show") => apps::detail::show(console, request).boxed(),
