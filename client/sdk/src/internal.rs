@@ -4,8 +4,6 @@
 pub mod local_node;
 #[cfg(feature = "formats")]
 pub mod origin;
-#[cfg(feature = "outbound")]
-pub mod outbound;
 mod own_handles;
 pub mod services;
 pub mod spelling;

@@ -80,7 +80,7 @@ fn builder(
 }
 
 /// aws-lc-rs, with X25519MLKEM768 first.
-pub(crate) fn provider() -> CryptoProvider {
+fn provider() -> CryptoProvider {
     let mut provider = aws_lc_rs::default_provider();
     // The feature `prefer-post-quantum` of rustls would also reorder the groups for the program's other connections.
     provider

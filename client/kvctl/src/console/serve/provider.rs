@@ -6,7 +6,7 @@
 use std::{sync::Arc, time::Duration};
 
 use axum::http::{self, Response, Uri};
-use holdfast_client::internal::outbound::basic_authorization;
+use holdfast_outbound::basic_authorization;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use tokio::sync::{Semaphore, SemaphorePermit};

@@ -6,7 +6,7 @@ use axum::{
     body::{Body, Bytes, to_bytes},
     http::{Response, StatusCode, Uri, request::Builder},
 };
-use holdfast_client::internal::outbound::{HttpClient, SendError, proxy};
+use holdfast_outbound::{HttpClient, SendError, proxy};
 use rustls::pki_types::{CertificateDer, pem::PemObject as _};
 use serde::de::DeserializeOwned;
 use serde_json::Value as Json;

@@ -5,10 +5,8 @@ use std::{
     time::Duration,
 };
 
-use holdfast_client::{
-    AlertReceiver, ReceiverKind,
-    internal::outbound::{Trusted, host},
-};
+use holdfast_client::{AlertReceiver, ReceiverKind};
+use holdfast_outbound::{Trusted, host};
 use http::Uri;
 use lettre::{
     Address, Message,

@@ -3,10 +3,8 @@
 
 use std::time::Duration;
 
-use holdfast_client::{
-    AlertReceiver, ReceiverKind,
-    internal::outbound::{HttpClient, SendError, basic_authorization, proxy},
-};
+use holdfast_client::{AlertReceiver, ReceiverKind};
+use holdfast_outbound::{HttpClient, SendError, basic_authorization, proxy};
 use http::{HeaderMap, Method, Request, StatusCode, Uri, header};
 use jiff::{Timestamp, fmt::rfc2822::DateTimeParser};
 

@@ -1,6 +1,9 @@
 //! Connections to servers outside the cluster: the receivers of alerts, and the provider of a sign-in.
 //!
-//! * [`HttpClient`] sends a request. [`proxy`] chooses its proxy, and [`Trusted`] verifies its server.
+//! [`HttpClient`] sends a request. [`proxy`] chooses its proxy, and [`Trusted`] verifies its server. The nodes and the console
+//! share them, so the same certificate file and the same variables work for both.
+//!
+//! Not here: connections within the cluster, which trust only its own CA and use no proxy.
 
 mod http_client;
 pub mod proxy;

@@ -8,12 +8,10 @@ use rustls::{
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
         verify_server_cert_signed_by_trust_anchor, verify_server_name,
     },
-    crypto::{verify_tls12_signature, verify_tls13_signature},
+    crypto::{aws_lc_rs::default_provider, verify_tls12_signature, verify_tls13_signature},
     server::ParsedCertificate,
 };
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
-
-use crate::transport::tls::provider;
 
 /// Accepts these certificates, and those that they have issued. rustls alone refuses the usual self-signed certificate,
 /// because it is marked as a CA.
@@ -27,8 +25,8 @@ impl Trusted {
         Self(tokio::task::spawn_blocking(load).await.unwrap_or_default())
     }
 
-    pub(super) fn into_config(self) -> Arc<ClientConfig> {
-        let builder = ClientConfig::builder_with_provider(Arc::new(provider()))
+    pub(crate) fn into_config(self) -> Arc<ClientConfig> {
+        let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()))
             .with_safe_default_protocol_versions()
             .expect("the provider supports the default versions")
             .dangerous()
@@ -52,7 +50,7 @@ impl ServerCertVerifier for Trusted {
             let mut roots = RootCertStore::empty();
             roots.add_parsable_certificates(self.0.iter().cloned());
             let parsed = ParsedCertificate::try_from(certificate)?;
-            let algorithms = provider().signature_verification_algorithms.all;
+            let algorithms = default_provider().signature_verification_algorithms.all;
             verify_server_cert_signed_by_trust_anchor(
                 &parsed,
                 &roots,
@@ -71,7 +69,7 @@ impl ServerCertVerifier for Trusted {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = provider().signature_verification_algorithms;
+        let algorithms = default_provider().signature_verification_algorithms;
         verify_tls12_signature(message, certificate, signed, &algorithms)
     }
 
@@ -81,12 +79,12 @@ impl ServerCertVerifier for Trusted {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = provider().signature_verification_algorithms;
+        let algorithms = default_provider().signature_verification_algorithms;
         verify_tls13_signature(message, certificate, signed, &algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        provider()
+        default_provider()
             .signature_verification_algorithms
             .supported_schemes()
     }
