@@ -6,9 +6,10 @@
 #           "--server", "https://ca.example/acme/directory", "--email", "admin@example", "--dns", "PROVIDER"]
 #   timeout_seconds = 900
 #
-# The first argument is a folder for accounts, the others are those of lego. `--dns` proves the names on any node, and
-# docs/guides/acme.md shows how to pass its credentials. `--http` needs their address and port 80 on the leader. For a private CA, put
-# "env", "LEGO_CA_CERTIFICATES=/etc/ssl/ca.pem" before the command. The packaged unit needs examples/acme.conf.
+# The first argument is a folder for accounts, the others are those of lego, except `--path` and `--csr`.
+# `--dns` proves the names on any node, and docs/guides/acme.md shows how to pass its credentials. `--http` needs their address and
+# port 80 on the leader. For a private CA, put "env", "LEGO_CA_CERTIFICATES=/etc/ssl/ca.pem" before the command. The packaged unit
+# needs examples/acme.conf.
 #
 # All certificates share one account for each server and e-mail address, below FOLDER/accounts. To let other nodes use the same
 # account, copy that folder to them.
@@ -28,6 +29,12 @@ for argument; do
     case $argument in
     --server=* | -s=*) server=${argument#*=} ;;
     --email=* | -m=*) email=${argument#*=} ;;
+    esac
+    case ${argument%%=*} in
+    --path | -path | --csr | -csr | -c)
+        echo "$0 sets ${argument%%=*} itself; remove that option from certificate-issuers.toml" >&2
+        exit 2
+        ;;
     esac
     previous=$argument
 done
@@ -64,6 +71,10 @@ prepare_account() {
         mkdir -p "${account%/*}"
         cp -R "$existing" "$account.new"
         mv "$account.new" "$account"
+        # The original would be adopted again after the server has forgotten it. Behind a link, others may still use it.
+        if [ "$(realpath "$existing")" = "$existing" ]; then
+            rm -rf "$existing"
+        fi
     elif [ -d "$account" ]; then
         rm -f "$account/account.json"
         # A complete key stays, because the server may have registered it.
@@ -87,10 +98,15 @@ if is_registered "$account"; then
 fi
 
 set -- --path "$work" --accept-tos --csr "$work/request.pem" "$@"
+status=0
 # From version 5 on, the options follow the command.
 if lego run --help | grep -q -e --accept-tos; then
-    lego run "$@" >&2 9>&-
+    lego run "$@" >&2 9>&- || status=$?
 else
-    lego "$@" run >&2 9>&-
+    lego "$@" run >&2 9>&- || status=$?
 fi
-cat "$work"/certificates/*.crt
+
+# lego can fail after it has obtained the certificate, as it does with --pem or --pfx.
+set -- "$work"/certificates/*.crt
+[ -e "$1" ] || exit "$status"
+cat "$@"

@@ -157,7 +157,8 @@ impl CertificatesClient {
     }
 
     /// Creates a private key and a signing request for another CA. [`complete`](Self::complete) stores the answer. While a
-    /// request is pending, the new one is for the same key.
+    /// request is pending, the new one is for the same key. A request to an issuer that is already pending, or whose
+    /// certificate is still valid, changes nothing and returns a warning.
     ///
     /// # Errors
     ///

@@ -116,7 +116,6 @@ impl CertificatesClient {
             Some(_) => vec![
                 KeyRange::single(&name.key(Part::Problem)),
                 KeyRange::single(&name.key(Part::Request)),
-                KeyRange::single(&name.key(Part::IssuerAnswer)),
             ],
             // Settings cannot stay alone.
             None => vec![name.range()],

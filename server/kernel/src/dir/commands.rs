@@ -12,12 +12,20 @@ use std::{
 
 use holdfast_os::{ProcessGroup, RunError, guarded_fs};
 use serde::Deserialize;
+use tokio::{io::AsyncReadExt as _, time::timeout};
 
 /// The commands in one file.
 pub struct Commands {
     folder: PathBuf,
     file: &'static str,
     noun: &'static str,
+}
+
+/// What a command has printed, and how it has ended.
+pub struct Printed {
+    /// The command is not read beyond the first byte that exceeds [`MAX_OUTPUT_BYTES`].
+    pub output: Vec<u8>,
+    pub outcome: Result<(), CommandError>,
 }
 
 /// Why a command did not run or failed.
@@ -55,6 +63,42 @@ impl Commands {
         variable: (&str, &str),
         input: &str,
     ) -> Result<Vec<u8>, CommandError> {
+        let (group, limit) = self.start(name, variable).await?;
+        let finished = group.finish(input.as_bytes(), limit).await;
+        finished.map_err(|error| self.failure(name, limit, error))
+    }
+
+    /// Like [`Self::run`], but also returns the output of a command that fails. An error means that it did not start.
+    pub async fn capture(
+        &self,
+        name: &str,
+        variable: (&str, &str),
+        input: &str,
+    ) -> Result<Printed, CommandError> {
+        let (mut group, limit) = self.start(name, variable).await?;
+        let stdout = group.leader.stdout.take().expect("the output is a pipe");
+        let mut output = Vec::new();
+        let reading = async {
+            let mut stdout = stdout.take(MAX_OUTPUT_BYTES as u64 + 1);
+            stdout.read_to_end(&mut output).await
+        };
+        // If the reading fails or does not end, the output is what has arrived.
+        let (finished, _) = tokio::join!(
+            group.finish(input.as_bytes(), limit),
+            timeout(limit, reading)
+        );
+        let outcome = finished
+            .map(drop)
+            .map_err(|error| self.failure(name, limit, error));
+        Ok(Printed { output, outcome })
+    }
+
+    /// Returns the running command with its time limit.
+    async fn start(
+        &self,
+        name: &str,
+        variable: (&str, &str),
+    ) -> Result<(ProcessGroup, Duration), CommandError> {
         let Self { file, noun, .. } = self;
         let Definition {
             exec,
@@ -80,19 +124,21 @@ impl Commands {
             .stdout(Stdio::piped())
             .stderr(Stdio::inherit());
         let group = ProcessGroup::spawn(&mut command).map_err(not_started)?;
-        let limit = Duration::from_secs(timeout_seconds);
-        let finished = group.finish(input.as_bytes(), limit).await;
-        // The program is often only `env` or `sh`, so these messages leave it out.
-        let output = finished.map_err(|error| match error {
+        Ok((group, Duration::from_secs(timeout_seconds)))
+    }
+
+    /// The program is often only `env` or `sh`, so these messages leave it out.
+    fn failure(&self, name: &str, limit: Duration, error: RunError) -> CommandError {
+        let noun = self.noun;
+        CommandError(match error {
             RunError::Failed(status) => format!(
                 "the {noun} {name} failed ({status}); its messages are in the log of the node"
             ),
             RunError::Io(error) => format!("the {noun} {name} failed: {error}"),
             RunError::TimedOut => {
-                format!("the {noun} {name} did not end within {timeout_seconds} s")
+                format!("the {noun} {name} did not end within {} s", limit.as_secs())
             }
-        });
-        output.map_err(CommandError)
+        })
     }
 
     async fn find(&self, name: &str) -> Result<Definition, CommandError> {
@@ -123,6 +169,9 @@ impl Commands {
 fn default_timeout_seconds() -> u64 {
     300
 }
+
+/// How much a command may print.
+pub const MAX_OUTPUT_BYTES: usize = 1024 * 1024;
 
 #[cfg(test)]
 mod tests {

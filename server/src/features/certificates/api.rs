@@ -97,6 +97,13 @@ impl CertificatesService {
                 write.is_issued = true;
                 continue;
             }
+            if let Some(since) = change.in_force_since {
+                let response = self.response(&write.name, since.get(), change);
+                return Ok(Response::new(v1::CertificateResponse {
+                    header: self.context.header_now(),
+                    ..response
+                }));
+            }
             let applied = change
                 .commit(&self.context, &write.origin, write.deadline)
                 .await?;
@@ -170,9 +177,11 @@ impl CertificatesService {
         write.is_issued = template.renews_automatically();
         write.only_new = request.only_new;
         write.expected_settings = Some(request.expected_settings).filter(|it| !it.is_empty());
+        let is_repeated = self.context.read(|state| write.is_repeated(state));
         self.write(write, move |planner| match source {
             CertificateSource::Issue => planner.issue(&name, &template),
-            _ => planner.request(&name, &template),
+            _ if is_repeated => planner.request(&name, &template),
+            _ => planner.request_unless_in_force(&name, &template),
         })
         .await
     }
@@ -281,16 +290,19 @@ impl Certificates for CertificatesService {
 }
 
 impl Write {
-    fn check_expectations(&self, state: &State) -> Result<(), Status> {
-        // A repeated request may find what it has created. It gets its earlier result.
+    /// A call with the same request id may find what it has created. It gets its earlier result.
+    fn is_repeated(&self, state: &State) -> bool {
         let id = self
             .origin
             .request
             .as_ref()
             .and_then(|it| it.try_into().ok());
-        let is_repeated = id.is_some_and(|id| state.has_ended(&id));
+        id.is_some_and(|id| state.has_ended(&id))
+    }
+
+    fn check_expectations(&self, state: &State) -> Result<(), Status> {
         let name = &self.name;
-        if is_repeated {
+        if self.is_repeated(state) {
             return Ok(());
         }
         let present = stored::settings(state, name).map(|settings| settings.to_json());

@@ -47,6 +47,14 @@ pub(crate) fn pending_request(
     Ok(Some(pending))
 }
 
+/// Whether the settings for an issuer are approved, but the signing request is not, as after a restore of its keys. The issuer
+/// never gets such a request, and it does not hold up the renewal, which replaces it.
+pub(crate) fn has_void_request(state: &State, name: &CertificateName) -> bool {
+    let has_issuer = template(state, name).is_some_and(|it| it.issuer.is_some());
+    let has_request = stored::revision(state, &name.key(Part::Request)) != 0;
+    has_issuer && has_request && !is_approved(state, name, Part::Request)
+}
+
 fn is_approved(state: &State, name: &CertificateName, part: Part) -> bool {
     let written = |key: Key| Some(state.get(key.as_bytes())?.meta.revision);
     let approved = written(approval_key(name));

@@ -33,6 +33,8 @@ pub(crate) struct Change {
     pub(crate) is_request: bool,
     /// Whether it approves other settings for renewals, which needs the right to issue.
     pub(crate) approves: bool,
+    /// The revision that has already stored what the caller asks for. Such a change is empty, and is not committed.
+    pub(crate) in_force_since: Option<Revision>,
 }
 
 /// Who makes a change, and why.
@@ -62,6 +64,7 @@ impl Change {
             warnings: Vec::new(),
             is_request: false,
             approves: false,
+            in_force_since: None,
         }
     }
 

@@ -40,9 +40,14 @@ pub(super) fn not_renewed(
         failed("the version in use is revoked", issue)
     } else if let Some(command) = lacking_approval(state, name) {
         failed(NOT_APPROVED, command)
+    } else if approval::has_void_request(state, name) {
+        failed(VOID_REQUEST, renew)
     } else {
-        let why = stored::text(state, &name.key(CertificatePart::Problem))?;
-        match Wait::of(state, name).filter(|wait| !work.has_come(wait.end)) {
+        let is_requested = stored::revision(state, &name.key(CertificatePart::Request)) != 0;
+        let wait = Wait::of(state, name).filter(|wait| is_requested && !work.has_come(wait.end));
+        let problem = stored::text(state, &name.key(CertificatePart::Problem));
+        let why = problem.or_else(|| wait.map(|_| CANCELLED_IN_WAIT.to_owned()))?;
+        match wait {
             None => failed(&why, renew),
             Some(Wait {
                 cause: Cause::Refusals(_),
@@ -162,4 +167,7 @@ pub(super) fn next_ca(state: &State, name: &CertificateName) -> Option<Finding> 
     Some(finding.visible_to(Visibility::Prefix(name.prefix().into())))
 }
 
+const VOID_REQUEST: &str = "its signing request does not belong to its settings, as after a restore of its keys, so the issuer does \
+    not get it; the cluster creates another when the renewal is due";
+const CANCELLED_IN_WAIT: &str = "the issuer has answered a cancelled request only recently";
 const NOT_APPROVED: &str = "its settings were changed since it was issued, as by a rollback of its keys, or the service CA was destroyed";

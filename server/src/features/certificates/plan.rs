@@ -5,6 +5,7 @@ mod authority;
 mod earlier;
 mod import;
 mod issue;
+mod request;
 
 use std::{sync::Arc, time::SystemTime};
 
@@ -78,9 +79,7 @@ impl Planner<'_> {
         };
         let mut change = Change::new(self.state, name);
         self.use_now(&mut change, name, &next, &template)?;
-        if approval::template(self.state, name).is_some() {
-            approval::grant(&mut change, name, &template);
-        }
+        self.keep_approval(&mut change, name, &template, next.key())?;
         Ok(Some(change))
     }
 
@@ -110,18 +109,47 @@ impl Planner<'_> {
         } else {
             self.use_now(&mut change, name, certificate, template)?;
         }
-        // The same settings remain approved.
-        if approval::template(self.state, name).as_ref() == Some(template) {
-            approval::grant(&mut change, name, template);
-        }
-        if self.is_requested(name, certificate.key())? {
+        self.keep_approval(&mut change, name, template, certificate.key())?;
+        let is_answer = self.is_requested(name, certificate.key())?;
+        if is_answer {
             change.delete(self.state, name.key(Part::Request));
             change.delete(self.state, name.key(Part::RequestKey));
         }
         change.delete(self.state, name.key(Part::KeyUri));
-        change.delete(self.state, name.key(Part::IssuerAnswer));
-        change.delete(self.state, name.key(Part::Problem));
+        let keeps_wait = !is_answer
+            && self.has_settings(name, template)
+            && stored::issuer_answer(self.state, name).is_some();
+        if !keeps_wait {
+            change.delete(self.state, name.key(Part::IssuerAnswer));
+            change.delete(self.state, name.key(Part::Problem));
+        }
         Ok(change)
+    }
+
+    /// The same settings remain approved when a change stores the version with `key`. So does their request to an issuer,
+    /// unless that version answers it.
+    fn keep_approval(
+        &self,
+        change: &mut Change,
+        name: &CertificateName,
+        template: &CertificateSettings,
+        key: &PrivateKey,
+    ) -> Result<(), Status> {
+        if approval::template(self.state, name).as_ref() != Some(template) {
+            return Ok(());
+        }
+        approval::grant(change, name, template);
+        if let Ok(Some((_, request))) = approval::pending_request(self.state, name)
+            && let Some(request_key) = self.request_key(name)?
+            && request_key.public_key() != key.public_key()
+        {
+            put_request(change, name, request, &request_key);
+        }
+        Ok(())
+    }
+
+    fn has_settings(&self, name: &CertificateName, template: &CertificateSettings) -> bool {
+        stored::settings(self.state, name).as_ref() == Some(template)
     }
 
     fn use_now(
@@ -220,6 +248,11 @@ impl Planner<'_> {
 fn put_pair(change: &mut Change, place: Key, pair: &KeyedCertificate) {
     change.put_secret(stored::beside(&place, "key"), pem(pair.key()));
     change.put(place, Value::Text(pair.chain().to_pem()));
+}
+
+fn put_request(change: &mut Change, name: &CertificateName, request: String, key: &PrivateKey) {
+    change.put(name.key(Part::Request), Value::Text(request));
+    change.put_secret(name.key(Part::RequestKey), pem(key));
 }
 
 fn fingerprint(pair: &KeyedCertificate) -> &str {

@@ -188,15 +188,7 @@ fn check_keys_kept(review: &Review<'_>, name: &CertificateName) -> Result<(), Vi
         )?;
     }
     let request_key = name.key(Part::RequestKey);
-    let is_pending = review
-        .before
-        .get(request_key.as_bytes())
-        .is_some_and(|entry| {
-            review
-                .before
-                .wrap(request_key.as_bytes(), entry.meta.revision)
-                .is_some()
-        });
+    let is_pending = stored::has_secret(review.before, &request_key);
     require(
         !is_pending
             || !review.changed.contains(&request_key)

@@ -10,7 +10,7 @@ use holdfast_pki::CertificateChain;
 use holdfast_proto::{Key, time::RELEASED};
 
 use super::{
-    activation,
+    activation, approval,
     renewal::{self, Renewal},
     stored,
     wait::Wait,
@@ -86,7 +86,12 @@ fn next(
     if has(name.next(Part::Key)) {
         return Some((Step::Activate, activation::due_from(name, work)?));
     }
-    if settings.issuer.is_some() && has(name.key(Part::Request)) {
+    if approval::has_void_request(state, name) {
+        // Without a certificate, no renewal would ever be due.
+        if in_use.is_none() {
+            return Some((Step::Renew, AT_ONCE));
+        }
+    } else if settings.issuer.is_some() && has(name.key(Part::Request)) {
         let since = Wait::of(state, name).map_or(AT_ONCE, |wait| system_time(wait.end.as_millis()));
         return Some((Step::Sign, since));
     }

@@ -24,14 +24,8 @@ pub(crate) fn settings(state: &State, name: &CertificateName) -> Option<Certific
     CertificateSettings::from_json(&json).ok()
 }
 
-/// What the issuer has answered to the pending signing request. A new request or other settings make the record void.
+/// What the issuer has answered since the last [wait](super::wait) was ended.
 pub(crate) fn issuer_answer(state: &State, name: &CertificateName) -> Option<IssuerAnswer> {
-    let written = |part| revision(state, &name.key(part));
-    let requested = written(CertificatePart::Request);
-    let changed = requested.max(written(CertificatePart::Settings));
-    if requested == 0 || written(CertificatePart::IssuerAnswer) <= changed {
-        return None;
-    }
     let json = text(state, &name.key(CertificatePart::IssuerAnswer))?;
     IssuerAnswer::from_json(&json).ok()
 }
@@ -111,6 +105,12 @@ pub(crate) fn revision(state: &State, key: &Key) -> u64 {
     state
         .get(key.as_bytes())
         .map_or(0, |entry| entry.meta.revision.get())
+}
+
+/// Whether a secret exists and was not destroyed.
+pub(crate) fn has_secret(state: &State, key: &Key) -> bool {
+    let entry = state.get(key.as_bytes());
+    entry.is_some_and(|entry| state.wrap(key.as_bytes(), entry.meta.revision).is_some())
 }
 
 /// When a key was written.

@@ -2,6 +2,9 @@
 //!
 //! Each answer is a certificate that counts against the limits of its CA, even if the cluster refuses it. Let's Encrypt issues
 //! five for the same names, and then one in 34 hours. The wait follows from a stored [`IssuerAnswer`], so every leader keeps it.
+//!
+//! A wait belongs to the settings of a certificate, not to one request. Only `renew`, other settings or an accepted answer end it
+//! and reset its count, so it outlasts a `cancel`, a rollback and a repeated request.
 
 use std::time::{Duration, SystemTime};
 
@@ -28,7 +31,7 @@ pub(super) enum Cause {
 }
 
 impl Wait {
-    /// The latest wait of the pending request, which may have ended.
+    /// The latest wait, which may have ended.
     pub(super) fn of(state: &State, name: &CertificateName) -> Option<Self> {
         let cause = Cause::of(&stored::issuer_answer(state, name)?)?;
         let written = &state.get(name.key(Part::IssuerAnswer).as_bytes())?.meta;

@@ -4,9 +4,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::format;
 
-/// What an issuer has answered to the pending signing request. Stored as JSON.
+/// What an issuer has answered since it last delivered a certificate. Stored as JSON.
 ///
-/// It counts only while it is newer than the request and the settings, so a client that does not know it need not delete it.
+/// It outlasts a cancelled request, so that the next one does not order a certificate too early.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IssuerAnswer {
     /// How many answers the cluster has refused.

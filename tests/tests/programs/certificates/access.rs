@@ -117,10 +117,10 @@ async fn changed_signing_request_is_not_given_to_the_command_of_the_nodes() {
         .unwrap();
     let other = ["put", "certificates/shop/request", "another request"];
     kvctl(&clerk, &other).await.success();
-    let refused = wait::until("the refusal", TIMEOUT, || async {
-        let problem = subject.show("shop").await["problem"].to_string();
-        problem.contains("shop/request was changed").then_some(())
+    let replaced = wait::until("a request of the leader", TIMEOUT, || async {
+        let request = subject.show("shop").await["signing_request"].to_string();
+        request.contains("CERTIFICATE REQUEST").then_some(())
     });
-    refused.await.unwrap();
+    replaced.await.unwrap();
     assert!(!fs::read_to_string(&asked).unwrap().contains("another"));
 }

@@ -12,12 +12,14 @@ const REQUEST: &str = "certificate request shop --dns shop.example --issuer ca";
 const NOT_RENEWED: &str = "certificate-not-renewed";
 const HOUR: i64 = 3_600;
 
-/// Notes each run, and waits while the file `closed` exists. Its clock is ahead by the seconds in the file `ahead`.
+/// Notes each run, and waits while the file `closed` exists. Its clock is ahead by the seconds in the file `ahead`. It
+/// ends with the commands in the file `ending`.
 const ISSUER: &str = r#"cd "$(dirname "$0")" && echo "$HOLDFAST_CERTIFICATE" >>runs && cat >request.pem
 while [ -e closed ]; do sleep 0.05; done
 start=$(date -u -d "$(cat ahead) seconds" +%Y%m%d%H%M%SZ)
-openssl ca -batch -notext -config ca.cnf -cert root.crt -keyfile root.key -in request.pem -extfile usage -startdate "$start" -days 90
+openssl ca -batch -notext -config ca.cnf -cert root.crt -keyfile root.key -in request.pem -extfile usage -startdate "$start" -days 1
 cat root.key
+. ./ending
 "#;
 
 /// A cluster with the issuer `ca`.
@@ -33,6 +35,7 @@ impl Site {
         subject.write("index.txt", "");
         subject.write("serial", "01");
         subject.write("runs", "");
+        subject.write("ending", "");
         subject.write("issuer", ISSUER);
         let issuers = format!("[ca]\nexec = ['sh', '{}']\n", subject.path("issuer"));
         for node in 0..subject.cluster.len() {
@@ -86,6 +89,12 @@ impl Site {
         at.duration_since(Timestamp::now()).as_secs()
     }
 
+    async fn repeat_without_effect(&self) {
+        let before = self.subject.show("shop").await;
+        self.subject.warns(REQUEST, &["nothing was changed"]).await;
+        assert_eq!(self.subject.show("shop").await, before);
+    }
+
     async fn replace_leader(&mut self) {
         let cluster = &mut self.subject.cluster;
         let client = cluster.client().await.unwrap();
@@ -121,6 +130,9 @@ async fn after_a_refused_answer_every_leader_waits_until_someone_renews() {
     site.let_ca_answer("emailProtection", 0);
     site.subject.ok(REQUEST).await;
     site.until_problem("do not allow TLS servers").await;
+    site.repeat_without_effect().await;
+    let shown = site.subject.ok("certificate show shop").await;
+    assert!(shown.contains("request for the issuer ca"), "{shown}");
     site.replace_leader().await;
     site.let_leader_work("other").await;
     assert_eq!(site.runs(), 1);
@@ -133,12 +145,19 @@ async fn after_a_refused_answer_every_leader_waits_until_someone_renews() {
     // An answer that becomes valid too late is refused too.
     site.let_ca_answer("serverAuth", HOUR + 120);
     site.subject.ok("certificate renew shop").await;
-    site.until_problem("check the clocks").await;
+    site.until_problem("check the clocks. The cluster waits")
+        .await;
 
+    // An issuer that fails after the CA has issued has answered.
     site.let_ca_answer("serverAuth", 0);
+    site.subject.write("ending", "yes");
+    site.subject.ok("certificate renew shop").await;
+    site.until_problem("refused: it is longer than").await;
+    site.subject.write("ending", "exit 1");
     site.subject.ok("certificate renew shop").await;
     site.until_issued().await;
-    assert_eq!(site.runs(), 3);
+    site.repeat_without_effect().await;
+    assert_eq!(site.runs(), 4);
     let keys = site.subject.ok("list certificates/shop/").await;
     assert!(!keys.contains("issuer-answer"), "{keys}");
 }
@@ -172,7 +191,78 @@ async fn an_answer_that_is_not_valid_yet_is_kept_while_the_old_certificate_serve
     assert!(kept.contains("CERTIFICATE") && !kept.contains("PRIVATE"));
     site.subject.ok("certificate cancel shop").await;
     let keys = site.subject.ok("list certificates/shop/").await;
-    assert!(!keys.contains("issuer-answer"), "{keys}");
+    assert!(keys.contains("issuer-answer"), "{keys}");
+}
+
+/// A rollback used to leave the pending request without approval, so that nothing was renewed again.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs openssl"]
+async fn a_rollback_keeps_the_pending_request_and_its_kept_answer() {
+    let site = Site::start(one_node()).await;
+    site.let_ca_answer("serverAuth", 0);
+    for command in [REQUEST, "certificate renew shop"] {
+        site.subject.ok(command).await;
+        site.until_issued().await;
+    }
+    site.let_ca_answer("serverAuth", 4);
+    site.subject.ok("certificate renew shop").await;
+    let has_run = wait::until_true("the issuer", TIMEOUT, || site.runs() == 3);
+    has_run.await.unwrap();
+    let is_answered =
+        |shown: &Json| !shown["problem"].is_null() || shown["signing_request"].is_null();
+    site.until_shown("the answer", is_answered).await;
+    site.subject.ok("certificate rollback shop").await;
+    site.until_issued().await;
+    assert_eq!(site.runs(), 3);
+
+    // The settings of a cancelled request are not those of the certificate, so they are not in force.
+    site.subject.write("closed", "");
+    let changed = "certificate request shop --subject O=Shop";
+    site.subject.ok(changed).await;
+    site.subject.ok("certificate cancel shop").await;
+    assert!(site.subject.ok(changed).await.contains("REQUEST"));
+    fs::remove_file(site.subject.files.join("closed")).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: needs libfaketime, and waits for the clocks to be compared"]
+async fn a_restored_request_does_not_stop_the_renewal_and_a_cancel_does_not_end_its_wait() {
+    let options = ClusterOptions {
+        wrong_clocks: true,
+        checks_outages: false,
+        ..one_node()
+    };
+    let site = Site::start(options).await;
+    let subject = &site.subject;
+    site.let_ca_answer("serverAuth", 0);
+    subject.ok(REQUEST).await;
+    site.until_issued().await;
+    subject.write("closed", "");
+    let restored = subject.ok("certificate renew shop").await;
+    subject.ok("backup create --out backup").await;
+    fs::remove_file(subject.files.join("closed")).unwrap();
+    site.until_issued().await;
+    subject
+        .ok("backup restore backup --prefix certificates/shop/")
+        .await;
+    let finding = subject.finding(NOT_RENEWED, "shop").await;
+    assert!(finding.contains("certificate renew shop"), "{finding}");
+
+    site.let_ca_answer("emailProtection", 0);
+    subject.cluster.set_clocks(18 * HOUR).unwrap();
+    let refused = site.until_problem("waits 1 h").await;
+    assert_ne!(refused["signing_request"], restored);
+    let attempt = site.next_attempt().await;
+    assert_eq!(site.runs(), 3);
+
+    subject.ok("certificate cancel shop").await;
+    let is_requested = |shown: &Json| !shown["signing_request"].is_null();
+    site.until_shown("the next request", is_requested).await;
+    site.let_leader_work("other").await;
+    assert!(site.next_attempt().await <= attempt);
+    assert_eq!(site.runs(), 3);
+    subject.cluster.set_clocks(20 * HOUR).unwrap();
+    site.until_problem("waits 6 h").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

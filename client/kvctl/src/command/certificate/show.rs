@@ -105,7 +105,13 @@ impl Show {
             line("problem", problem)?;
         }
         if let Some(request) = &found.signing_request {
-            output.line("signing request, waiting for `kvctl certificate import`:")?;
+            let settings = found.settings.as_ref().ok();
+            match settings.and_then(|it| it.issuer.as_ref()) {
+                Some(issuer) => {
+                    output.line(format_args!("signing request for the issuer {issuer}:"))?;
+                }
+                None => output.line("signing request, waiting for `kvctl certificate import`:")?,
+            }
             output.bytes(request.as_bytes())?;
         }
         Ok(())

@@ -1,8 +1,8 @@
 //! What becomes of an issuer's answer: it is used, kept until it is valid, or refused.
 
-use holdfast_kernel::status::invalid;
+use holdfast_kernel::{dir::commands::MAX_OUTPUT_BYTES, status::invalid};
 use holdfast_model::certificate::{CertificateName, CertificatePart as Part, IssuerAnswer};
-use holdfast_pki::{CertificateChain, CertificateFile, Usage};
+use holdfast_pki::{CertificateChain, CertificateFile, PrivateKey, Usage};
 use holdfast_proto::{Timestamp, Value};
 use tonic::{Code, Status};
 
@@ -21,6 +21,16 @@ pub(crate) enum Verdict {
 }
 
 impl Planner<'_> {
+    /// The answer that was kept, if it is for the key of the pending request.
+    pub(crate) fn kept_answer(&self, name: &CertificateName) -> Result<Option<String>, Status> {
+        let kept = stored::issuer_answer(self.state, name).and_then(|answer| answer.kept);
+        // This also fails while the node could not judge an answer, so that none is ordered.
+        let Some(key) = self.request_key(name)? else {
+            return Ok(None);
+        };
+        Ok(kept.filter(|pem| chain_for(&key, pem.as_bytes()).is_ok()))
+    }
+
     /// Decides about what an issuer has printed. An error is the fault of this node, and says nothing about the answer.
     pub(crate) fn judge_answer(
         &self,
@@ -47,13 +57,16 @@ impl Planner<'_> {
         let key = self
             .request_key(name)?
             .ok_or_else(|| invalid("the request was cancelled"))?;
-        let file = CertificateFile::read(answer, None).map_err(invalid)?;
-        let chain =
-            CertificateChain::new(file.certificates, Some(key.public_key())).map_err(invalid)?;
+        let chain = chain_for(&key, answer)?;
         let valid_from = wait::valid_from(&chain);
-        let is_valid_soon = self.now < valid_from && valid_from <= self.now + wait::MAX_KEEPING;
-        if !is_valid_soon {
+        if valid_from <= self.now {
             return Ok((Verdict::Used, self.import_answer(name, &chain)?));
+        }
+        if valid_from > self.now + wait::MAX_KEEPING {
+            return Err(invalid(format!(
+                "it is valid only from {} UTC, which is more than an hour ahead; check the clocks",
+                Timestamp::from(valid_from).to_short_text()
+            )));
         }
         // An answer that would be refused then is refused now.
         let then = Planner {
@@ -130,4 +143,15 @@ impl Planner<'_> {
             change.delete(self.state, name.key(Part::Problem));
         }
     }
+}
+
+/// The chain in an answer, if its certificate is for this key.
+fn chain_for(key: &PrivateKey, answer: &[u8]) -> Result<CertificateChain, Status> {
+    if answer.len() > MAX_OUTPUT_BYTES {
+        return Err(invalid(format!(
+            "it is longer than {MAX_OUTPUT_BYTES} bytes; let the issuer print its messages to standard error"
+        )));
+    }
+    let file = CertificateFile::read(answer, None).map_err(invalid)?;
+    CertificateChain::new(file.certificates, Some(key.public_key())).map_err(invalid)
 }

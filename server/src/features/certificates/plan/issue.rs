@@ -1,4 +1,4 @@
-//! Certificates of the service CA, and signing requests for other CAs.
+//! Certificates of the service CA, and renewals.
 
 use std::time::Duration;
 
@@ -8,10 +8,9 @@ use holdfast_model::certificate::{
     CertificateSource as Source, service_ca,
 };
 use holdfast_pki::{CertificateChain, KeyedCertificate, Usage};
-use holdfast_proto::Value;
 use tonic::Status;
 
-use super::{Change, Planner, approval, import::losses, missing, pem, stored};
+use super::{Change, Planner, approval, import::losses, missing, stored};
 use crate::features::certificates::{
     renewal,
     signing::{self, Subject},
@@ -92,61 +91,14 @@ impl Planner<'_> {
         Ok(change)
     }
 
-    /// Creates a signing request. The certificate in use stays, and so does the key of a pending request, whose answer
-    /// may still come.
-    pub(crate) fn request(
-        &self,
-        name: &CertificateName,
-        template: &CertificateSettings,
-    ) -> Result<Change, Status> {
-        let present = stored::chain(self.state, name).and(stored::settings(self.state, name));
-        let was_issued = present
-            .as_ref()
-            .is_some_and(|it| it.source == Source::Issue && it.purpose != Purpose::Ca);
-        if let Some(present) = present.filter(|it| it.purpose != template.purpose) {
-            return Err(invalid(format!(
-                "{name} is for {}; use another name for another purpose",
-                present.purpose.as_str()
-            )));
-        }
-        let (request_key, algorithm) = (name.key(Part::RequestKey), template.algorithm);
-        // A key that someone has put there is not sent to a CA.
-        let is_pending = stored::revision(self.state, &request_key)
-            == stored::revision(self.state, &name.key(Part::Request));
-        let key = match self.request_key(name)?.filter(|_| is_pending) {
-            None => signing::generate(algorithm).map_err(invalid)?,
-            Some(key) if signing::algorithm_of(&key) == Some(algorithm) => key,
-            Some(_) => {
-                return Err(Reason::NotPossible.status(format!(
-                    "a signing request of {name} with another key algorithm is pending; import its answer, or discard it \
-                     with `kvctl certificate cancel {name}`"
-                )));
-            }
-        };
-        let request =
-            signing::signing_request(&Subject { name, template }, &key).map_err(invalid)?;
-        let mut change = Change::new(self.state, name);
-        change.is_request = true;
-        change.put(name.key(Part::Request), Value::Text(request));
-        change.put_secret(request_key, pem(&key));
-        change.put(name.key(Part::Settings), Value::Json(template.to_json()));
-        self.end_wait(&mut change, name);
-        if template.issuer.is_some() {
-            approval::grant(&mut change, name, template);
-        } else if was_issued {
-            change.warnings.push(format!(
-                "the cluster no longer renews {name}; `kvctl certificate cancel {name}` returns to that"
-            ));
-        }
-        Ok(change)
-    }
-
     /// Like [`Self::renew`], for the leader. The cluster's own CA does not wait for the answer to a request.
     pub(crate) fn renew_in_time(&self, name: &CertificateName) -> Result<Change, Status> {
         if renewal::is_own_ca(self.state, name) {
-            self.announce_next_ca()
-        } else {
-            self.renew(name)
+            return self.announce_next_ca();
+        }
+        match approval::template(self.state, name) {
+            Some(template) if template.issuer.is_some() => self.request_in_time(name, &template),
+            _ => self.renew(name),
         }
     }
 
@@ -163,7 +115,11 @@ impl Planner<'_> {
         }
         match template.source {
             Source::Issue if template.purpose != Purpose::Ca => self.issue(name, &template),
-            Source::Request => self.request(name, &template),
+            Source::Request => {
+                let mut change = self.request(name, &template)?;
+                self.end_wait(&mut change, name);
+                Ok(change)
+            }
             _ => Err(Reason::NotPossible.status(format!(
                 "the cluster does not renew {name}; import the new certificate with `kvctl certificate import {name} --file FILE`"
             ))),

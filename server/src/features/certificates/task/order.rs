@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use holdfast_core::State;
-use holdfast_kernel::{context::NodeContext, dir::commands::Commands};
+use holdfast_kernel::{
+    context::NodeContext,
+    dir::commands::{Commands, MAX_OUTPUT_BYTES, Printed},
+};
 use holdfast_model::certificate::{CertificateName, CertificatePart as Part};
 use holdfast_proto::Backoff;
 use tonic::Status;
@@ -25,23 +28,19 @@ pub(super) async fn sign(
     let Some((issuer, request)) = approval::pending_request(&state, name).map_err(said)? else {
         return Ok(());
     };
-    let kept = stored::issuer_answer(&state, name).and_then(|answer| answer.kept);
     let revisions = revisions(&state, name);
     // An issuer can take minutes, and the view keeps old values in memory.
     drop(state);
 
-    let answer = if let Some(kept) = kept {
+    let certificate = name.clone();
+    let kept = plan::plan(context, move |planner| planner.kept_answer(&certificate));
+    let answer = if let Some(kept) = kept.await.map_err(said)? {
         kept.into_bytes()
     } else {
         let variable = ("HOLDFAST_CERTIFICATE", name.as_str());
-        let printed = issuers.run(&issuer, variable, &request).await;
-        printed.map_err(|error| error.to_string())?
+        let printed = issuers.capture(&issuer, variable, &request).await;
+        answer_in(printed.map_err(|error| error.to_string())?, &issuer)?
     };
-    if answer.trim_ascii().is_empty() {
-        return Err(format!(
-            "the issuer {issuer} has printed nothing; it must print the certificate and its chain"
-        ));
-    }
     let order = Order {
         name: name.clone(),
         issuer,
@@ -50,6 +49,22 @@ pub(super) async fn sign(
     };
     Arc::new(order).store(context).await;
     Ok(())
+}
+
+/// An output is an answer whenever the CA may have issued a certificate for it, however the issuer has ended.
+fn answer_in(printed: Printed, issuer: &str) -> Result<Vec<u8>, String> {
+    let Printed { output, outcome } = printed;
+    let has_certificate = String::from_utf8_lossy(&output).contains("-----BEGIN CERTIFICATE-----");
+    if has_certificate || output.len() > MAX_OUTPUT_BYTES {
+        return Ok(output);
+    }
+    outcome.map_err(|error| error.to_string())?;
+    if output.trim_ascii().is_empty() {
+        return Err(format!(
+            "the issuer {issuer} has printed nothing; it must print the certificate and its chain"
+        ));
+    }
+    Ok(output)
 }
 
 /// A signing request with its answer.

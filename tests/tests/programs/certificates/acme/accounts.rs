@@ -103,6 +103,25 @@ async fn the_registered_account_of_another_certificate_is_adopted() {
     site.register_in("n1/first", &BINDING);
     assert!(delivers(site.order("n1", "failed", &WITHOUT_KEY)));
     assert_eq!(site.pebble.accounts(), 1);
+
+    // An account that was deleted does not return from its old folder.
+    fs::remove_dir_all(site.path("n1/accounts")).unwrap();
+    assert!(delivers(site.order("n1", "first", &BINDING)));
+    assert_eq!(site.pebble.accounts(), 2);
+}
+
+#[tokio::test]
+#[ignore = "nightly: lego waits for two orders"]
+async fn no_option_of_lego_loses_a_certificate() {
+    let site = Site::start().await;
+    let order = |options: &[&str]| site.order("n1", "a", &[&BINDING, options].concat());
+    for refused in [&["--path", "own"][..], &["--csr=a.csr"], &["-c", "a.csr"]] {
+        assert!(!delivers(order(refused)), "{refused:?}");
+    }
+    assert_eq!(site.pebble.accounts(), 0);
+    for failing_late in ["--pem", "--pfx"] {
+        assert!(delivers(order(&[failing_late])), "{failing_late}");
+    }
 }
 
 #[tokio::test]
