@@ -471,6 +471,13 @@ async fn datagrams_that_the_syslog_port_refuses_are_reported_and_sent_again() {
         wait::until("the finding", TIMEOUT, is_so).await.unwrap();
     };
 
+    // Its record fits into no datagram.
+    let quotes = "\"".repeat(450);
+    let rules = (0..64).map(|number| format!(" --allow read:{quotes}{number}"));
+    admin
+        .ok(&format!("role set long{}", String::from_iter(rules)))
+        .await;
+
     // First the whole log waits, and then one record that nothing follows.
     let mut next = 1;
     for reason in ["before-the-start", "after-the-end"] {

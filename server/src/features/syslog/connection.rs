@@ -45,7 +45,13 @@ impl Connection {
         node: (NodeId, &str),
         record: &v1::AuditRecord,
     ) -> io::Result<()> {
-        let mut json = AuditRecord::from_wire(node.0, record.clone()).to_json();
+        let whole = AuditRecord::from_wire(node.0, record.clone());
+        let mut json = whole.to_json();
+        // It could never be sent, and all later records would wait for it.
+        if !matches!(self, Self::Tcp(_)) && json.to_string().len() > MAX_DATAGRAM_BYTES {
+            json = shortened(whole).to_json();
+            json["shortened"] = true.into();
+        }
         json["node"] = node.1.into();
         let severity = if record.decision() == v1::AuditDecision::Allowed {
             INFO
@@ -83,6 +89,19 @@ impl Connection {
     }
 }
 
+/// Without the rules of a role, and with only the beginning of each long text.
+fn shortened(mut record: AuditRecord) -> AuditRecord {
+    record.role = None;
+    record.target.truncate(SHORTENED_BYTES);
+    for text in [&mut record.rule, &mut record.reason] {
+        text.truncate(text.floor_char_boundary(SHORTENED_BYTES));
+    }
+    record
+}
+
+/// Leaves room for the header.
+const MAX_DATAGRAM_BYTES: usize = 64_000;
+const SHORTENED_BYTES: usize = 1_000;
 const LOG_AUDIT: u8 = 13;
 const WARNING: u8 = 4;
 const INFO: u8 = 6;
