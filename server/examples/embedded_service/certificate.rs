@@ -1,5 +1,7 @@
 //! Replaces the certificate of all nodes, with an upload or with an earlier version.
 
+use std::time::SystemTime;
+
 use axum::extract::{Path, State};
 use holdfast_server::client::certificates::{
     CertificateChain, CertificateInfo, CertificateName, CertificatePart, CertificateVersion,
@@ -67,6 +69,8 @@ async fn allow_replacement(shop: &Shop, body: &str, new: &CertificateChain) -> A
     let replacement: Replacement = serde_json::from_str(body).map_err(invalid)?;
     // Otherwise one upload could lock the customer out of this page.
     new.check_for_browsers().map_err(invalid)?;
+    // Nobody is asked about a certificate that the store would then refuse.
+    new.check(SystemTime::now()).map_err(invalid)?;
     let lock = match shop.client.lock(LOCK, Default::default()).await {
         Err(LockError::Write(error)) => return Err(not_written(error)),
         lock => lock.map_err(unavailable)?,

@@ -7,7 +7,7 @@ import { Problem, explain, headers, read, request } from "./request.mjs";
 /** @typedef {{ settings: Settings, base: unknown, fixed?: string[][] }} Form */
 /** @typedef {{ revision: number, at: number, fields: string[][], by: string }} Change */
 /** @typedef {{ subject: string, until: number, fingerprint: string }} Certificate */
-/** @typedef {{ settings_revision: number, latest_key: number, fingerprint: string, previous_certificate: Certificate | null }} Stored */
+/** @typedef {{ settings_revision: number, latest_key: number, fingerprint: string, earlier_certificates: Certificate[] }} Stored */
 /** @typedef {{ findings: string[], is_set_up: boolean, certificate: Certificate, key: number | null, runs_job: boolean, stored: Stored | null }} Status */
 
 const POLL_INTERVAL_MS = 2000;
@@ -73,8 +73,17 @@ function ask(question, reasons, yes) {
 }
 
 /** @param {Certificate} certificate @returns {string} */
-function describe({ subject, until }) {
-  return `${subject}, valid until ${new Date(until).toLocaleDateString()}`;
+function describe({ subject, until, fingerprint }) {
+  return `${subject}, valid until ${new Date(until).toLocaleDateString()} (${fingerprint.slice(0, 8)})`;
+}
+
+/** Keeps the person's choice for as long as the list is the same.
+ * @param {Certificate[]} certificates @returns {void} */
+function showEarlier(certificates) {
+  const options = certificates.map((certificate) => new Option(describe(certificate), certificate.fingerprint));
+  const list = field("earlier");
+  if (list.textContent !== options.map((option) => option.text).join("")) list.replaceChildren(...options);
+  byId("previous").hidden = options.length === 0;
 }
 
 /** @param {Status} status @returns {void} */
@@ -87,9 +96,8 @@ function showStatus(status) {
   byId("job").textContent = status.runs_job ? "This node writes the reports." : "This node does not write the reports now.";
   if (!status.stored) return;
   stored = status.stored;
-  const { previous_certificate: previous, latest_key: latestKey } = stored;
-  byId("previous").hidden = !previous;
-  byId("previous-certificate").textContent = previous ? describe(previous) : "";
+  showEarlier(stored.earlier_certificates);
+  const latestKey = stored.latest_key;
   byId("next-key").textContent = latestKey === status.key ? "" : `Version ${latestKey} follows as soon as all nodes have it.`;
 }
 
@@ -235,7 +243,7 @@ async function replaceCertificate(path, details) {
     warnings = await request("PUT", path, { ...replacement, is_confirmed: true });
   }
   /** @type {HTMLFormElement} */ (byId("upload")).reset();
-  return `New connections use this certificate. “Go back” returns to the one before it.\n${await warnings.text()}`;
+  return `New connections use this certificate. “Go back” returns to an earlier one.\n${await warnings.text()}`;
 }
 
 /** @param {File} file @returns {Promise<{ name: string, base64: string }>} */
@@ -263,6 +271,10 @@ function ignoreDoubleClick(event) {
 }
 
 document.addEventListener("click", ignoreDoubleClick, { capture: true });
+// A key that is held down would press its button again and again.
+document.addEventListener("keydown", (event) => {
+  if (event.key === "Enter" && event.repeat) event.preventDefault();
+});
 
 on(byId("sign-in"), "submit", async () => {
   const bytes = new TextEncoder().encode(`${field("person").value}:${field("password").value}`);
@@ -304,7 +316,7 @@ on(byId("upload"), "submit", async () => {
   return replaceCertificate("/certificate", { files, password: field("file_password").value || null });
 });
 
-on(byId("go-back"), "click", () => replaceCertificate(`/certificate/${shownState().previous_certificate?.fingerprint}`, {}));
+on(byId("go-back"), "click", () => replaceCertificate(`/certificate/${field("earlier").value}`, {}));
 
 on(byId("rotate"), "click", async () => {
   const version = await (await request("POST", `/key/${shownState().latest_key}`)).text();

@@ -6,7 +6,10 @@ use std::{
 };
 
 use axum::extract::State;
-use holdfast_server::client::{Timestamp, certificates::CertificateInfo};
+use holdfast_server::client::{
+    Timestamp,
+    certificates::{CertificateChain, CertificateInfo},
+};
 use serde_json::{Value as Json, json};
 use tokio::time;
 
@@ -50,14 +53,19 @@ async fn stored(shop: &Shop) -> Answer<Json> {
     );
     let changes = changes.map_err(not_read)?;
     let versions = versions?;
-    let mut versions = versions.iter().map(|chain| chain.info());
-    let present = versions.next();
-    let previous = versions.find(|it| Some(*it) != present && it.not_after > SystemTime::now());
+    let present = versions.first().map(CertificateChain::info);
+    let mut earlier = Vec::new();
+    for version in versions.iter().map(CertificateChain::info) {
+        let is_usable = Some(version) != present && version.not_after > SystemTime::now();
+        if is_usable && !earlier.contains(&version) {
+            earlier.push(version);
+        }
+    }
     Ok(json!({
         "settings_revision": changes.first().map_or(0, |change| change.revision.get()),
         "latest_key": key.map_err(unavailable)?.latest(),
         "fingerprint": present.map(|it| &it.fingerprint),
-        "previous_certificate": previous.map(describe),
+        "earlier_certificates": Vec::from_iter(earlier.into_iter().map(describe)),
     }))
 }
 

@@ -63,11 +63,13 @@ fn replace_certificate_and_go_back(browser: &Browser, site: &Site, shop: &Shop) 
     browser.check_layout("shop-with-question");
     browser.click("Use it anyway");
     browser.expect("#certificate", "other, valid");
-    sign_in(browser, shop, "Grace");
-    browser.expect("#previous", "shop.example.com");
-    browser.click("Go back");
-    browser.expect("[open] #reasons", "not valid for other.example");
+    upload(browser, &ca, "[open] #reasons", "belongs to a CA (root)");
     browser.click("Use it anyway");
+    browser.expect("#certificate", "root, valid");
+    sign_in(browser, shop, "Grace");
+    browser.expect("#previous option:nth-child(2)", "shop.example.com");
+    browser.evaluate("document.querySelector('[name=earlier]').selectedIndex = 1");
+    browser.click("Go back");
     browser.expect("#message", "New connections use");
     browser.expect("#certificate", "shop.example.com");
 }
