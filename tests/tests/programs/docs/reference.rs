@@ -14,8 +14,10 @@ also write `--prefix PREFIX`. Each program has `--help` and `--version`.
 ";
 
 /// A shared parameter is described under the first of these that has it, or else under its first command.
-const MAIN_COMMANDS: [&str; 14] = [
+const MAIN_COMMANDS: [&str; 16] = [
     "kvctl put",
+    "kvctl get",
+    "kvctl secret get",
     "kvctl import",
     "kvctl rollback",
     "kvctl alert set",
