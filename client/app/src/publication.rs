@@ -173,24 +173,41 @@ impl Publication {
         to: Option<Revision>,
         tell: Listener<'_>,
     ) -> Result<Published, AppError> {
-        let definition = app.definition().await?;
-        let revisions = app.revisions(2).await?;
-        let is_deleted = app.client().get(app.name().manifest_key()).await?.is_none();
-        let previous = revisions.get(usize::from(!is_deleted));
-        let Some(revision) = to.or(previous.map(|entry| entry.modified)) else {
-            let why = "the history has no earlier files; nothing was changed";
-            return Err(AppError::Invalid(why.to_owned()));
-        };
-        let stored = app.files_to_replace().await?;
-        require(!stored.is_rolling_out || to.is_some(), || {
-            format!(
-                "a change of {} is being tried, so it is unclear what to undo; nothing was changed. Wait for it, or name a revision with --to",
-                app.name()
-            )
-        })?;
-        let earlier = app.files_at(revision).await?;
+        let (stored, earlier) = before_and_after_rollback(app, to).await?;
         let contents = app.contents(&earlier, |_, _| true).await;
+        let revision = Revision::new(earlier.revision).expect("files_at has read a revision");
         let contents = contents.map_err(|error| AppError::Unreadable(revision, Box::new(error)))?;
+        self.publish_again(app, &stored, earlier, &contents, tell)
+            .await
+    }
+
+    /// Names the changes of a rollback from the files of the revision `replaces`. Unlike a dry run, it reveals no content.
+    pub async fn review_rollback(
+        app: &App,
+        replaces: u64,
+        to: Revision,
+        tell: Listener<'_>,
+    ) -> Result<Published, AppError> {
+        let review = Self {
+            replaces: Some(replaces),
+            is_dry_run: true,
+            ..Self::default()
+        };
+        let (stored, earlier) = before_and_after_rollback(app, Some(to)).await?;
+        review
+            .publish_again(app, &stored, earlier, &Contents::new(), tell)
+            .await
+    }
+
+    async fn publish_again(
+        &self,
+        app: &App,
+        stored: &Files,
+        earlier: Files,
+        contents: &Contents,
+        tell: Listener<'_>,
+    ) -> Result<Published, AppError> {
+        let definition = app.definition().await?;
         let mut manifest = Manifest {
             entries: earlier.manifest.entries,
             ..stored.manifest.clone()
@@ -212,7 +229,7 @@ impl Publication {
             }
         }
         let origin = format!("rolled back to revision {}", earlier.written);
-        self.publish(app, &stored, manifest, &contents, origin, tell)
+        self.publish(app, stored, manifest, contents, origin, tell)
             .await
     }
 
@@ -255,6 +272,30 @@ impl Publication {
         }
         Ok(changes)
     }
+}
+
+/// The stored files, and those to which a rollback returns.
+async fn before_and_after_rollback(
+    app: &App,
+    to: Option<Revision>,
+) -> Result<(Files, Files), AppError> {
+    // An app that does not exist has an error of its own.
+    app.definition().await?;
+    let revisions = app.revisions(2).await?;
+    let is_deleted = app.client().get(app.name().manifest_key()).await?.is_none();
+    let previous = revisions.get(usize::from(!is_deleted));
+    let Some(revision) = to.or(previous.map(|entry| entry.modified)) else {
+        let why = "the history has no earlier files; nothing was changed";
+        return Err(AppError::Invalid(why.to_owned()));
+    };
+    let stored = app.files_to_replace().await?;
+    require(!stored.is_rolling_out || to.is_some(), || {
+        format!(
+            "a change of {} is being tried, so it is unclear what to undo; nothing was changed. Wait for it, or name a revision with --to",
+            app.name()
+        )
+    })?;
+    Ok((stored, app.files_at(revision).await?))
 }
 
 fn unchanged(app: &App, definition: &Definition, tell: Listener<'_>) -> Outcome {

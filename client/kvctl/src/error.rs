@@ -83,6 +83,14 @@ impl CommandError {
         self
     }
 
+    /// For a person in the console, who may have no context.
+    pub(crate) fn without_advice_on_context(mut self) -> Self {
+        for advice in [CHECK_ENDPOINTS, USE_OWN_CONTEXT] {
+            self.message = self.message.replace(advice, "");
+        }
+        self
+    }
+
     /// Prefixes the message with the context in which the error occurred.
     pub(crate) fn context(mut self, what: impl fmt::Display) -> Self {
         self.message = format!("{what}: {}", self.message);

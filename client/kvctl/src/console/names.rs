@@ -17,6 +17,8 @@ pub(super) struct TypedIdentity {
     /// `client` or `node`, if it was typed.
     kind: Option<String>,
     name: String,
+    /// An email address is a whole name, also in a search.
+    is_address: bool,
 }
 
 impl TypedIdentity {
@@ -29,6 +31,9 @@ impl TypedIdentity {
         Self {
             kind,
             name: spelled(name),
+            is_address: name
+                .split_once('@')
+                .is_some_and(|(person, domain)| !person.is_empty() && domain.contains('.')),
         }
     }
 
@@ -44,8 +49,17 @@ impl TypedIdentity {
 
     /// Whether it is any part of this identity's name, for a search.
     pub(super) fn is_part_of(&self, identity: &str) -> bool {
+        if self.is_address {
+            return self.is(identity);
+        }
         let identity = Self::new(identity);
         self.has_kind_of(&identity) && identity.name.contains(&self.name)
+    }
+
+    /// Whether it is an email address, and a text names the identity with that address.
+    pub(super) fn is_named_in(&self, text: &str) -> bool {
+        let mut words = text.split([' ', ':', ',', ';']);
+        self.is_address && words.any(|word| self.is(word))
     }
 
     fn has_kind_of(&self, identity: &Self) -> bool {
@@ -158,6 +172,14 @@ mod tests {
                 assert!(typed.is_part_of(identities[*index]), "{text}");
             }
         }
+    }
+
+    #[test]
+    fn an_address_is_searched_as_a_whole() {
+        let ann = TypedIdentity::new("ann@example.com");
+        assert!(!ann.is_part_of("client/sso.joann_example.com"));
+        assert!(ann.is_named_in("client/sso.ann_example.com: +helpdesk"));
+        assert!(!ann.is_named_in("client/sso.joann_example.com: +helpdesk"));
     }
 
     #[test]

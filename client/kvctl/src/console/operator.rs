@@ -76,6 +76,12 @@ impl Operator {
         })
     }
 
+    /// Whether the page of an app or of a service opens. Without a quorum it does, because it then reads nothing.
+    pub(super) fn may_read_app(&self, name: &str) -> bool {
+        let may_read = |folder| self.readable.cover(&format!("{folder}{name}/"));
+        self.identity.is_empty() || [AppName::FOLDER, service::FOLDER].into_iter().any(may_read)
+    }
+
     /// Whether the navigation has the section of a page.
     pub(super) fn is_offered(&self, page: &str) -> bool {
         let section = section_of(page);

@@ -80,7 +80,8 @@ impl Reply {
 impl From<CommandError> for Reply {
     fn from(error: CommandError) -> Self {
         let (status, title) = status_and_title(&error);
-        Self::with_status(status, title, Tone::Bad.message(error))
+        let message = Tone::Bad.message(error.without_advice_on_context());
+        Self::with_status(status, title, message)
     }
 }
 

@@ -2,7 +2,10 @@
 
 use std::{
     collections::BTreeMap,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::{Duration, Instant, SystemTime},
 };
 
@@ -50,6 +53,8 @@ pub(super) struct Console {
     pub(super) dry_runs: Pending<DryRun>,
     /// `None` in a console on loopback.
     pub(super) session_end: Option<SystemTime>,
+    /// Whether the person's groups are recent enough for a reveal. Always true on loopback.
+    pub(super) is_confirmed: AtomicBool,
     operator_asked: Mutex<Instant>,
 }
 
@@ -71,6 +76,7 @@ impl Console {
             listed_files: Mutex::default(),
             dry_runs: Pending::new(),
             session_end,
+            is_confirmed: AtomicBool::new(true),
             operator_asked: Mutex::new(Instant::now()),
         };
         if has_quorum || session_end.is_some() {
@@ -88,6 +94,11 @@ impl Console {
         first
             .filter(|_| !operator.identity.is_empty())
             .unwrap_or("overview")
+    }
+
+    /// The names of an app's files are the only secret that a page contains.
+    pub(super) fn may_list_files(&self) -> bool {
+        self.is_confirmed.load(Ordering::Relaxed)
     }
 
     /// Polls the cluster's health and the operator's capabilities. Never returns.
@@ -123,8 +134,13 @@ impl Console {
     }
 
     pub(super) async fn refresh_health(&self) {
+        let asked = Instant::now();
         let health = self.client.cluster().health().await;
-        self.monitor.lock().record(health);
+        let mut monitor = self.monitor.lock();
+        // Several pages may have asked at once. Two answers of the same moment give no rate.
+        if asked >= monitor.received {
+            monitor.record(health);
+        }
     }
 
     /// Keeps the previous answer if the cluster gives none.

@@ -2,6 +2,7 @@
 
 use std::{fs, path::PathBuf};
 
+use holdfast_model::app::AppName;
 use holdfast_tests::operator::Operator;
 
 use super::{HTML, Subject};
@@ -78,11 +79,22 @@ async fn an_app_reveals_its_files_on_request_and_its_owner_rolls_it_back() {
     browser.click("Reveal");
     browser.expect("#secret", HTML);
 
+    let manifest = "shop"
+        .parse::<AppName>()
+        .unwrap()
+        .manifest_key()
+        .to_string();
     let rules = "--allow read,write,delete,reveal+reason:holdfast/apps/shop/";
     let _console = subject.switch_to("owner", rules).await;
     browser.follow("shop");
     browser.expect("option", Shop::FILE);
     browser.follow("Roll back");
+    let reveals = "audit report --identity owner --action reveal";
+    let reveals = shop.admin.ok(reveals).await;
+    assert!(
+        reveals.lines().skip(1).all(|it| it.contains(&manifest)),
+        "{reveals}"
+    );
     browser.fill("reason", "ticket 4712");
     browser.click("Reveal");
     browser.expect("#secret", "+hunter2");

@@ -88,11 +88,15 @@ async fn a_double_click_acts_once_and_an_error_stays_in_sight() {
     browser.click("Reveal");
     browser.expect("#notice", "no such file");
     browser.open("secrets-key?key=shop/password");
+    browser.fill("reason", "before the change");
+    browser.click("Reveal");
+    browser.expect("#secret", "hunter2");
     browser.fill("secret", "new");
     client.secrets().put("shop/password", "x").await.unwrap();
     browser.await_refresh();
+    assert!(!browser.contains("hunter2"));
     browser.click("Replace");
-    browser.expect("#notice", "a version that this page has not shown");
+    browser.expect("#notice", "did not have when this page was opened");
     browser.await_refresh();
     browser.evaluate("scrollTo(0, 10000)");
     browser.wait(
@@ -152,6 +156,11 @@ async fn approve_is_offered_only_while_it_can_succeed() {
     open(&propose("45").await);
     subject.kvctl("put shop/timeout 31").await;
     is_withdrawn("has changed since it was proposed");
+
+    open(&propose("50").await);
+    subject.kvctl("grant remove ann operator").await;
+    is_withdrawn("client/ann may no longer propose");
+    subject.kvctl("grant add ann operator").await;
 
     open(&propose("soon").await);
     let config = client.config::<Settings>("shop/");

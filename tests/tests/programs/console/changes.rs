@@ -77,7 +77,7 @@ async fn proposals_are_decided_and_rollouts_are_controlled() {
         browser.expect("#progress .badge", state);
     }
     browser.follow("Revert");
-    browser.expect("main", "return to the previous ones: web1");
+    browser.expect("tbody", "new\tweb1");
     browser.check_layout("revert");
     browser.follow("Revert");
     browser.expect("#progress .badge", "reverted");

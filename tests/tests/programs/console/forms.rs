@@ -33,7 +33,7 @@ async fn a_secret_is_written_and_replaced_and_its_destroyed_versions_are_marked(
     browser.click("Replace");
     browser.expect(
         "#notice [role=alert]",
-        "a version that this page has not shown",
+        "did not have when this page was opened",
     );
     browser.wait("document.querySelector('[name=secret]').value.startsWith('two')");
     browser.open("secrets-key?key=shop/password");

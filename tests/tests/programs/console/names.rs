@@ -36,7 +36,6 @@ async fn a_node_is_found_by_each_name_that_an_override_can_give_it() {
     for (node, roles, layer) in [
         ("db7", "", "node db7.example.com"),
         (" WEB2 ", "", "role batch"),
-        ("web2.example.com", "", "role batch"),
         ("web1", "Batch", "role batch"),
         ("Web1", "", "cluster"),
     ] {
@@ -47,11 +46,13 @@ async fn a_node_is_found_by_each_name_that_an_override_can_give_it() {
         .kvctl("explain shop/timeout --node DB7 -o raw")
         .await;
     assert!(explained.contains("yes\tnode db7.example"), "{explained}");
-    for (node, doubt) in [
-        ("web3", "no service"),
-        ("app", "app.east.test and app.west"),
+    for (node, roles, doubt) in [
+        ("web3", "", "reports from the node web3"),
+        ("app", "", "app.east.test and app.west"),
+        ("web2.other.test", "", "this is the answer for web2,"),
+        ("", "nosuch", "reports the role nosuch"),
     ] {
-        ask(node, "");
+        ask(node, roles);
         browser.expect("#layers .warning", doubt);
         assert_eq!(browser.count("#layers .good"), 0, "{node}");
     }

@@ -93,14 +93,11 @@ async fn edit_is_validated_reviewed_and_refused_after_a_concurrent_change() {
     browser.expect("#value", "45");
 
     browser.expect("#layers tr:has(.good)", "cluster");
-    // No service reports from that node.
-    for (field, value, tone, layer) in [
-        ("roles", "web", "good", "role web"),
-        ("node", "db7", "warning", "node db7"),
-    ] {
+    // No service reports that role or that node.
+    for (field, value, layer) in [("roles", "web", "role web"), ("node", "db7", "node db7")] {
         browser.fill(field, value);
         browser.follow("Show what applies");
-        browser.expect(&format!("#layers tr:has(.{tone})"), layer);
+        browser.expect("#layers tr:has(.warning)", layer);
     }
     browser.check_layout("parameter");
     browser.follow("Edit");

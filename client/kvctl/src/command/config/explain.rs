@@ -52,6 +52,7 @@ impl Explain {
             roles: self.role.clone(),
             instance: self.instance.clone(),
         };
+        let doubt = reader.doubt(&reports).filter(|_| !reports.is_empty());
         let reader = reader.completed(&reports);
         let (layers, canaries) = reader.layers(&client, &self.key, &reports).await?;
         let overridden = overridden(&reports, reader.node.as_deref());
@@ -71,7 +72,7 @@ impl Explain {
         for expectation in &expectations {
             session.output.info(expectation.describe());
         }
-        if let Some(doubt) = reader.doubt(&reports).filter(|_| !reports.is_empty()) {
+        if let Some(doubt) = doubt {
             session.output.info(doubt);
         }
         if !canaries.is_empty() {

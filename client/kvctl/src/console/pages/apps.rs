@@ -33,11 +33,13 @@ pub(super) async fn list(console: &Console) -> Outcome {
             .map(|it| (it.name.clone(), it.is_app))
             .collect()
     };
+    let operator = console.operator.lock().clone();
+    let may_open = |name: &str| operator.may_read_app(name);
     let rows = html! {
         @for (name, is_app) in &names {
             @let assessment = assessments.of(name, *is_app);
             tr {
-                td { a href=(link("apps-show", name)) { (name) } }
+                td { @if may_open(name) { a href=(link("apps-show", name)) { (name) } } @else { (name) } }
                 td { (badge(assessment.condition)) }
                 td.wrap { (escape(&cell(&assessment.active))) }
                 td.wrap { (escape(&cell(&assessment.spares))) }
@@ -46,7 +48,7 @@ pub(super) async fn list(console: &Console) -> Outcome {
         }
     };
     let headings = ["App", "Condition", "Runs on", "Spares", "Reason"];
-    let sees_all = console.operator.lock().listable.cover(AppName::FOLDER);
+    let sees_all = operator.listable.cover(AppName::FOLDER);
     let empty = match assessments.0 {
         Ok(_) if sees_all => "No apps. `kvctl app add` creates one.",
         Ok(_) => "No apps that your roles allow you to see.",

@@ -189,11 +189,11 @@ fn is_match(
         text.to_lowercase()
             .contains(&request.text(name).trim().to_lowercase())
     };
+    let searched = TypedIdentity::new(&request.text("search"));
+    let is_found = |text: &&String| contains(text, "search") || searched.is_named_in(text);
     TypedIdentity::new(&request.text("identity")).is_part_of(identity)
         && contains(result, "result")
-        && [at, action, target, reason]
-            .iter()
-            .any(|text| contains(text, "search"))
+        && [at, action, target, reason].iter().any(is_found)
 }
 
 pub(super) fn row(

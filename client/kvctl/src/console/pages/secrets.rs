@@ -172,19 +172,23 @@ pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
     } else {
         "Your roles do not allow listing the versions."
     };
+    let revision = current.as_ref().map_or(0, |entry| entry.modified.get());
     let output = Output::collecting();
     shown::warn_of_rollout(console, &output, &[&key]).await;
     let content = html! {
         div.toolbar { (keys::breadcrumbs("secrets", key.as_bytes())) (deletion) }
         @if may_reveal {
-            (reveal_form(&Link::key("secrets-reveal", &key), select("Revision", "revision", Some("Current"), &revisions, "")))
+            // Another id makes a refresh hide a value that is no longer the current one.
+            div id={ "reveal-at-" (revision) } {
+                (reveal_form(&Link::key("secrets-reveal", &key), select("Revision", "revision", Some("Current"), &revisions, "")))
+            }
         } @else {
             (Tone::Neutral.message("Your roles do not allow revealing this secret."))
         }
         @if let Some(way) = rights.way(current.as_ref()) {
             h2 { "Change it" }
             (warnings(output))
-            (write::replacement(&key, current.map_or(0, |entry| entry.modified.get()), way))
+            (write::replacement(&key, revision, way))
         }
         (overrides)
         h2 { "Versions" }

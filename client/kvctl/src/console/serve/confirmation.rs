@@ -4,7 +4,8 @@
 //! with `prompt=none`, and back to its page, where the person repeats the reveal.
 //!
 //! Invariants:
-//! 1. Every route that gives out secrets has a name that ends in `-reveal`.
+//! 1. Every route that gives out secrets has a name that ends in `-reveal`. The pages of an app ask for a confirmation
+//!    themselves, before they list its files.
 //! 2. A confirmation reveals nothing, and does not extend the session. A refusal ends the session.
 //! 3. Only the console's own requests show that the provider is down. The browser could claim anything.
 

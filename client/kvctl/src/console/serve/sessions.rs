@@ -164,7 +164,8 @@ impl Sessions {
 
     /// Revokes a certificate that no session needs, so that it does not count towards the person's limit.
     async fn discard(&self, enrolled: &Enrolled) {
-        if let Ok(client) = Client::lazy(&enrolled.context, self.options.clone()) {
+        // A lazy client would ask for the members after its sign-out, which the audit log records as a denial.
+        if let Ok(client) = Client::with_options(&enrolled.context, self.options.clone()).await {
             // Nobody else has its key.
             let _ = client.access().sign_out().await;
         }

@@ -1,6 +1,9 @@
 //! The routes of the served console, and what each request must pass before it reaches a page.
 
-use std::{net::IpAddr, sync::Arc};
+use std::{
+    net::IpAddr,
+    sync::{Arc, atomic::Ordering},
+};
 
 use axum::{
     extract,
@@ -110,6 +113,8 @@ impl Site {
             if let Some(demand) = confirmation::demand(self, session, visit).await {
                 return demand;
             }
+            let is_confirmed = &session.console.is_confirmed;
+            is_confirmed.store(session.groups_count(), Ordering::Relaxed);
             session.console.refresh_for(&visit.page).await;
             server::serve(Arc::clone(&session.console), visit.page.clone(), request).await
         };

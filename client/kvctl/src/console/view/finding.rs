@@ -40,9 +40,8 @@ pub(in crate::console) fn item(finding: &Finding, operator: &Operator) -> Markup
 pub(in crate::console) fn link(finding: &Finding, operator: &Operator) -> Option<Link> {
     let readable = &operator.readable;
     if let Some(name) = app(finding) {
-        let may_read = |folder: &&str| readable.cover(&format!("{folder}{name}/"));
         let link = Link::to("apps-show").with("name", name);
-        return APP_FOLDERS.iter().any(may_read).then_some(link);
+        return operator.may_read_app(name).then_some(link);
     }
     if let Some(name) = certificate(finding) {
         let link = Link::to("certificates-show").with("name", name.as_str());

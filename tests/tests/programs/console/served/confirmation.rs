@@ -44,6 +44,10 @@ async fn a_confirmation_keeps_the_reason_and_reveals_nothing(desk: &mut Desk) {
     for page in ["secrets-reveal", "escrow-reveal", "apps-reveal"] {
         assert_eq!(desk.post(page).status(), UNCONFIRMED, "{page}");
     }
+    let session = cookie(&desk.browser);
+    let review = "GET /apps-rollback?name=shop&to=1";
+    let review = desk.console.send(review, &[&session], "");
+    assert!(review.header("location").starts_with("/sign-in-confirm"));
     desk.ask_to_reveal();
     desk.expect_form_with_reason();
     desk.browser.check_layout("served-confirmed");
@@ -53,6 +57,8 @@ async fn a_confirmation_keeps_the_reason_and_reveals_nothing(desk: &mut Desk) {
     desk.browser.expect("#secret span", SECRET);
     desk.browser.click("Hide");
     assert!(desk.company.admin.ok(report).await.contains(REASON));
+    let records = desk.company.admin.ok("audit report").await;
+    assert!(!records.contains("denied"), "{records}");
 }
 
 fn only_a_real_outage_lets_the_groups_of_the_session_count(desk: &mut Desk) {

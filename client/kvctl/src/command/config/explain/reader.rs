@@ -47,25 +47,36 @@ impl Reader {
         self
     }
 
-    /// Why the layers of this [completed](Self::completed) reader may not be those of a service on its node.
+    /// Why the layers of the [completed](Self::completed) reader may not be those of the service that was asked for.
     pub(crate) fn doubt(&self, reports: &[FleetEntry]) -> Option<String> {
+        let completed = self.clone().completed(reports);
+        let is_reported = |role: &&String| reports.iter().any(|it| it.report.roles.contains(role));
+        if let Some(role) = completed.roles.iter().find(|role| !is_reported(role)) {
+            return Some(format!(
+                "no service that you can see reports the role {role}; the case of a role matters"
+            ));
+        }
         let node = self.node.as_ref()?;
-        let (nodes, meant) = (self.reported_nodes(reports), self.meant(reports));
-        if nodes.len() > 1 {
-            Some(format!(
+        let (nodes, meant) = (self.reported_nodes(reports), completed.meant(reports));
+        match nodes[..] {
+            [_, _, ..] => Some(format!(
                 "{node} can mean the nodes {}; name one of them",
                 nodes.join(" and ")
-            ))
-        } else if meant.is_empty() {
-            Some(format!(
+            )),
+            _ if meant.is_empty() => Some(format!(
                 "no service that you can see reports from the node {node}, so its full name and its roles are unknown"
-            ))
-        } else if self.roles.is_empty() && meant.iter().any(|it| !it.report.roles.is_empty()) {
-            Some(format!(
-                "the services on {node} have different roles; name those of one of them"
-            ))
-        } else {
-            None
+            )),
+            [short] if !has_name(short, node) => Some(format!(
+                "no service reports the name {node}; this is the answer for {short}, to which no override for {node} applies"
+            )),
+            _ if completed.roles.is_empty()
+                && meant.iter().any(|it| !it.report.roles.is_empty()) =>
+            {
+                Some(format!(
+                    "the services on {node} have different roles; name those of one of them"
+                ))
+            }
+            _ => None,
         }
     }
 

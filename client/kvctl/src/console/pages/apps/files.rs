@@ -12,7 +12,7 @@ use crate::{
     command::app::diff,
     console::{
         pages::{Outcome, Reply, secrets},
-        request::Request,
+        request::{Link, Request},
         state::{Console, ListedFiles},
         view::{Tone, cells, table},
     },
@@ -35,7 +35,12 @@ pub(super) async fn show(
             Tone::Neutral.message("Your roles do not allow revealing the files of this app.")
         );
     }
-    let listed = list(console, request, app, history.current).await?;
+    let Some(listed) = list(console, request, app, history.current).await? else {
+        let confirmation = confirmation(&request.link("apps-show", &["name", "before"]));
+        return Ok(
+            html! { p { a.button href=(confirmation) { "Confirm your sign-in to list the files" } } },
+        );
+    };
     let manifest = &listed.manifest;
     let rows = html! {
         @for (path, entry) in manifest.iter().flat_map(|it| &it.entries) {
@@ -76,16 +81,24 @@ pub(super) fn difference_form(app: &App, from: u64, to: Revision) -> Markup {
     }
 }
 
-/// A refresh lists the files again only if they have changed.
+/// Leads to the provider of a served console, and back to a page.
+pub(super) fn confirmation(page: &Link) -> Link {
+    Link::to("/sign-in-confirm").with("page", page.to_string())
+}
+
+/// A refresh lists the files again only if they have changed. `None` if that needs a confirmation first.
 async fn list(
     console: &Console,
     request: &Request,
     app: &App,
     written: u64,
-) -> Result<Arc<ListedFiles>, CommandError> {
+) -> Result<Option<Arc<ListedFiles>>, CommandError> {
     let known = console.listed_files.lock().get(app.name()).cloned();
     if let Some(known) = known.filter(|it| request.is_refresh() && it.written == written) {
-        return Ok(known);
+        return Ok(Some(known));
+    }
+    if !console.may_list_files() {
+        return Ok(None);
     }
     let manifest = match app.files().await {
         Ok(files) => Ok(files.manifest),
@@ -95,7 +108,7 @@ async fn list(
     let listed = Arc::new(ListedFiles { written, manifest });
     let mut known = console.listed_files.lock();
     known.insert(app.name().clone(), Arc::clone(&listed));
-    Ok(listed)
+    Ok(Some(listed))
 }
 
 pub(in crate::console) async fn reveal(console: &Console, request: &Request) -> Outcome {

@@ -25,7 +25,11 @@ use crate::{
 
 pub(in crate::console) async fn review(console: &Console, request: &Request) -> Outcome {
     let to = target(request)?;
-    let reason = format!("review of a rollback to revision {to} in the console");
+    if !console.may_list_files() {
+        let page = request.link("apps-rollback", &["name", "to"]);
+        return Ok(Reply::redirect(&files::confirmation(&page)));
+    }
+    let reason = format!("the names of the files, for the review of a rollback to revision {to}");
     let app = connect(console, request, &reason)?;
     let (name, stored) = (app.name(), app.files_without_manifest().await?);
     let (changes, warnings) = dry_run(&app, to, stored.written).await?;
@@ -100,12 +104,7 @@ async fn dry_run(
         Step::Info(_) => {}
         Step::Warning(text) => warnings.lock().push(text),
     };
-    let publication = Publication {
-        replaces: Some(replaces),
-        is_dry_run: true,
-        ..Publication::default()
-    };
-    publication.roll_back(app, Some(to), &tell).await?;
+    Publication::review_rollback(app, replaces, to, &tell).await?;
     Ok((changes.into_inner(), warnings.into_inner()))
 }
 

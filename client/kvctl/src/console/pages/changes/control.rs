@@ -5,6 +5,7 @@ use maud::{Markup, html};
 
 use super::{
     NOT_READABLE,
+    instances::Instances,
     rollout::{ChangedKey, StoredRollout, link, name, parse},
 };
 use crate::{
@@ -15,7 +16,6 @@ use crate::{
         state::Console,
         view::{Tone, diff::diff, keys},
     },
-    convert::text::escape,
     error::CommandError,
 };
 
@@ -48,14 +48,14 @@ pub(super) async fn buttons(
 pub(in crate::console::pages) async fn review(console: &Console, request: &Request) -> Outcome {
     let stored = read_shown(console, request).await?;
     let (rollout, changed) = (&stored.rollout, stored.changed_keys(console).await?);
+    let instances = match changed {
+        Some(_) => Instances::read(console, rollout).await?.table(request)?,
+        None => Tone::Neutral.message(NOT_READABLE),
+    };
     let content = html! {
         @if !rollout.note.is_empty() { (Tone::Neutral.quote(&rollout.note)) }
-        p {
-            "This ends the rollout, and discards its new values. "
-            @if rollout.instances.is_empty() { "No instance has them yet." }
-            @else { "These instances return to the previous ones: " (escape(&rollout.instances.join(", "))) "." }
-        }
-        @if changed.is_none() { (Tone::Neutral.message(NOT_READABLE)) }
+        p { "This ends the rollout. The instances that have its new values return to the previous ones." }
+        (instances)
         @for ChangedKey { key, previous, new } in changed.iter().flatten() {
             h2 { (keys::name(key.as_bytes())) }
             @if new.iter().chain(previous).any(|value| matches!(value, Value::Sealed(_))) {

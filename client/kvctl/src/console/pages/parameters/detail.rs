@@ -49,7 +49,7 @@ pub(in crate::console::pages) async fn show(console: &Console, request: &Request
         div.toolbar {
             (keys::breadcrumbs("parameters", key.as_bytes()))
             @if let Some(revision) = revision.filter(|_| may_delete) {
-                form method="post" action=(Link::key("parameters-delete", &key)) data-confirm={ "Delete " (name) "?" } {
+                form method="post" action=(Link::key("parameters-delete", &key)) data-confirm={ "Delete " (name) "?" } data-keep {
                     input type="hidden" name="revision" value=(revision);
                     (shown::rollout_field(rollout))
                     button.danger { "Delete" }

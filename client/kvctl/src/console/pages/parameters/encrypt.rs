@@ -29,7 +29,7 @@ pub(super) fn button(rights: &KeyRights, current: Option<&Entry>, fields: Markup
         keys::name(entry.key.as_bytes())
     );
     html! {
-        form method="post" action=(Link::key("parameters-encrypt", &entry.key)) data-confirm=(question) {
+        form method="post" action=(Link::key("parameters-encrypt", &entry.key)) data-confirm=(question) data-keep {
             input type="hidden" name="revision" value=(entry.modified);
             (fields)
             button { @if way == Way::Propose { "Propose to encrypt" } @else { "Encrypt" } }

@@ -127,8 +127,8 @@ async fn of_asked_reader(
         roles: roles.map(str::to_owned).collect(),
         instance: None,
     };
-    let reader = reader.completed(reports);
     let mut doubts = Vec::from_iter(reader.doubt(reports));
+    let reader = reader.completed(reports);
     for instance in overridden(reports, reader.node.as_deref()) {
         doubts.push(format!(
             "{instance} uses an emergency override, which takes precedence over all layers"
@@ -138,6 +138,8 @@ async fn of_asked_reader(
         Tone::Warning.badge("may apply")
     } else if reader == Reader::default() {
         Tone::Good.badge("applies unless a layer for a node or a role does")
+    } else if reader.node.is_none() {
+        Tone::Neutral.badge("applies unless a layer for a node or a rollout does")
     } else {
         Tone::Good.badge("applies")
     };

@@ -28,7 +28,7 @@ pub(super) async fn delete_button(console: &Console, entry: &Entry) -> Markup {
     let action =
         Link::key("secrets-delete", &entry.key).with("revision", entry.modified.to_string());
     html! {
-        form method="post" action=(action) data-confirm=(question) {
+        form method="post" action=(action) data-confirm=(question) data-keep {
             (shown::rollout_field(rollout))
             button.danger { "Delete" }
         }

@@ -62,7 +62,7 @@ pub(in crate::console::pages) async fn save(console: &Console, request: &Request
     let revision = match secrets.put_with(key.clone(), secret, options).await {
         Err(WriteError::Conflict { .. }) => {
             return Err(CommandError::failed(format!(
-                "{key} has a version that this page has not shown; nothing was saved, open the page of that key again"
+                "{key} has a version that it did not have when this page was opened; nothing was saved, open the page of that key again"
             )));
         }
         written => written?.revision,
