@@ -157,6 +157,8 @@ async fn after_a_refused_answer_every_leader_waits_until_someone_renews() {
     site.subject.ok("certificate renew shop").await;
     site.until_issued().await;
     site.repeat_without_effect().await;
+    let to_file = site.subject.run("certificate request shop --out shop.csr");
+    to_file.await.fails(1, &["add --no-issuer"]);
     assert_eq!(site.runs(), 4);
     let keys = site.subject.ok("list certificates/shop/").await;
     assert!(!keys.contains("issuer-answer"), "{keys}");

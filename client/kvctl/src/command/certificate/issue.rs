@@ -164,6 +164,12 @@ impl Request {
             .certificates()
             .request_with(name, certificate, self.subject.profile())
             .await?;
+        if self.out.is_some() && requested.signing_request.is_none() {
+            return Err(CommandError::failed(format!(
+                "{name} has a valid certificate from its issuer, so there is no signing request; nothing was changed. To send \
+                 a request to a CA yourself, add --no-issuer"
+            )));
+        }
         if let Some((path, request)) =
             file_to_write(&self.out).zip(requested.signing_request.as_mut())
         {
