@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use holdfast_client::{
     Client, Config, Key, NewRollout, Rollout, RolloutError, RolloutState, Value,
 };
+use holdfast_model::rollout::SILENT_MS;
 use holdfast_tests::harness::{
     Cluster,
     program::{kvctl, kvctl_json},
@@ -281,6 +282,35 @@ async fn the_last_report_of_an_ended_instance_decides_nothing() {
     service.instances.remove(0);
     let ended = until(&client, "the end", |one| !one.state.is_active()).await;
     assert_eq!(ended.state, RolloutState::Reverted, "{ended:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: the outage lasts until instances would be silent"]
+async fn an_outage_of_the_cluster_neither_reverts_a_rollout_nor_skips_a_step() {
+    let mut cluster = Cluster::start().await.unwrap();
+    let client = cluster.client().await.unwrap();
+    write(&client, 1).await;
+    let service = Service::start(&client).await;
+    let slower = NewRollout {
+        wait: Duration::from_secs(10),
+        ..rollout(2)
+    };
+    client.rollouts().start(slower).await.unwrap();
+    until(&client, "the waiting time", |one| one.working_since_ms > 0).await;
+
+    cluster.kill(0);
+    cluster.kill(1);
+    tokio::time::sleep(Duration::from_millis(SILENT_MS + 5_000)).await;
+    cluster.run(0).unwrap();
+
+    let next = until(&client, "a decision", |one| {
+        one.step > 1 || !one.state.is_active()
+    });
+    let next = next.await;
+    assert_eq!((next.step, next.instances.len()), (2, 5), "{next:?}");
+    let ended = until(&client, "the end", |one| !one.state.is_active()).await;
+    assert_eq!(ended.state, RolloutState::Finished, "{ended:?}");
+    service.assert_consistent();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

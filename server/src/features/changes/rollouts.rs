@@ -1,5 +1,6 @@
 //! Rollouts: which writes may change their records and staged values, and when one must not continue.
 
+mod attendance;
 mod decision;
 mod overrides;
 pub(crate) mod task;

@@ -2,6 +2,8 @@
 //!
 //! A report may be that of a process which has ended since. So before each step and before the end, every instance must report
 //! again or become silent. One that has never answered, although others have, is left out after the rollout's waiting time.
+//!
+//! Silence and slowness count only for the time of the leader's [attendance](super::attendance).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -45,6 +47,8 @@ pub(super) struct Instances {
     standbys: BTreeSet<String>,
     /// Whether one has not reported since the rollout last wrote under the prefix, and is not silent yet.
     awaits_report: bool,
+    /// For how long they have been able to load values and to report.
+    attended_ms: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,12 +61,14 @@ enum Instance {
     Unchecked,
     /// It has a problem with them.
     Fails(String),
+    /// It has not reported for some time, but an outage of the cluster may be the cause.
+    Unheard,
     /// It has not reported for some time.
     Silent,
 }
 
 impl Instances {
-    pub(super) fn of(state: &State, rollout: &Rollout, now_ms: u64) -> Self {
+    pub(super) fn of(state: &State, rollout: &Rollout, now_ms: u64, attended_ms: u64) -> Self {
         let selected = KeyRange::prefix(rollout.instances_key());
         let selected_at = state.last_change(&selected);
         let written_at = |key: String| Some(state.get(key.as_bytes())?.meta.at);
@@ -75,7 +81,7 @@ impl Instances {
         let overrides = Overrides::of(state, rollout);
         let answer_ms = rollout.wait_ms.max(MIN_ANSWER_MS);
         let is_answer_due = began_at
-            .is_some_and(|at| now_ms.saturating_sub(at.as_millis()) > answer_ms)
+            .is_some_and(|at| now_ms.saturating_sub(at.as_millis()).min(attended_ms) > answer_ms)
             && reports
                 .iter()
                 .any(|(_, stored)| Some(stored.received_at) >= began_at);
@@ -87,12 +93,22 @@ impl Instances {
             }
             let silent_ms = now_ms.saturating_sub(stored.received_at.as_millis());
             let is_absent = is_answer_due && Some(stored.received_at) < began_at;
-            let instance = if silent_ms > SILENT_MS || is_absent {
+            let was_silent =
+                began_at.is_some_and(|at| at.millis_since(stored.received_at) > SILENT_MS);
+            let instance = if is_absent {
+                Instance::Silent
+            } else if silent_ms <= SILENT_MS {
+                Instance::of(rollout, &stored.report, selected_at)
+            } else if was_silent || attended_ms > SILENT_MS {
                 Instance::Silent
             } else {
-                Instance::of(rollout, &stored.report, selected_at)
+                Instance::Unheard
             };
-            awaits_report |= instance != Instance::Silent && Some(stored.received_at) < asked_at;
+            awaits_report |= match instance {
+                Instance::Silent => false,
+                Instance::Unheard => true,
+                _ => Some(stored.received_at) < asked_at,
+            };
             overridden.insert(key.instance.to_string(), overrides.count(&stored.report));
             let known = instances.entry(key.instance.to_string());
             known.or_insert(Instance::Silent).add(instance);
@@ -102,6 +118,7 @@ impl Instances {
             overridden,
             standbys,
             awaits_report,
+            attended_ms,
         }
     }
 
@@ -140,7 +157,9 @@ impl Instance {
 }
 
 pub(super) fn next(rollout: &Rollout, instances: &Instances, now_ms: u64) -> Decision {
-    let waited_ms = now_ms.saturating_sub(rollout.step_began_ms);
+    let waited_ms = now_ms
+        .saturating_sub(rollout.step_began_ms)
+        .min(instances.attended_ms);
     let mut is_pending = false;
     let news = news(rollout);
     for instance in &rollout.instances {
@@ -151,6 +170,7 @@ pub(super) fn next(rollout: &Rollout, instances: &Instances, now_ms: u64) -> Dec
         };
         match instances.all.get(instance) {
             Some(Instance::Works) => {}
+            Some(Instance::Unheard) => is_pending = true,
             Some(Instance::Fails(why)) => return Decision::Revert(format!("{name} {why}")),
             // A command of `kvagent exec` leaves the fleet during a restart.
             Some(Instance::Pending(_)) | None
@@ -277,6 +297,7 @@ mod tests {
             .map(|(name, one)| ((*name).to_owned(), one.clone()));
         Instances {
             all: all.collect(),
+            attended_ms: u64::MAX,
             ..Instances::default()
         }
     }
@@ -361,6 +382,26 @@ mod tests {
         );
         let late = next(&waiting, &all, 11_001 + MIN_PATIENCE_MS);
         assert!(matches!(late, Decision::Revert(_)));
+    }
+
+    #[test]
+    fn an_outage_of_the_cluster_uses_up_no_time_of_an_instance() {
+        let waiting = rollout(1, &["a"]);
+        let much_later = 10 * HEALTH_TIMEOUT_MS;
+        let (pending, unchecked) = (Instance::Pending(String::new()), Instance::Unchecked);
+        for (late, limit_ms) in [
+            (pending, MIN_PATIENCE_MS),
+            (unchecked, 1000 + HEALTH_TIMEOUT_MS),
+        ] {
+            let mut all = instances(&[("a", late)]);
+            all.attended_ms = limit_ms;
+            assert_eq!(next(&waiting, &all, much_later), Decision::Wait);
+            all.attended_ms += 1;
+            assert!(matches!(
+                next(&waiting, &all, much_later),
+                Decision::Revert(_)
+            ));
+        }
     }
 
     #[test]

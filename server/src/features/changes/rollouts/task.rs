@@ -5,6 +5,8 @@
 //! continues where the previous one ended.
 
 use std::{
+    collections::BTreeMap,
+    mem,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -25,6 +27,7 @@ use tonic::{Code, Status};
 
 use super::{
     Active, active_at,
+    attendance::Attendance,
     decision::{self, Decision, Instances},
     leftovers, obstacle, time,
 };
@@ -38,13 +41,23 @@ pub(crate) async fn run(context: Arc<NodeContext>) {
 
 async fn advance_all(context: &Arc<NodeContext>) {
     let mut duties = Duties::<Active>::new(context, POLL_INTERVAL);
+    let mut attended = BTreeMap::new();
     loop {
         let (state, active) = duties.next().await;
+        let mut previous = mem::take(&mut attended);
         for Active(key) in active {
-            if let Some((rollout, record)) = active_at(&state, &key).zip(state.get(key.as_bytes()))
-                && let Err(why) = advance(context, &state, &rollout, record).await
-            {
-                tracing::warn!(prefix = rollout.prefix, %why, "could not advance a rollout yet");
+            let Some((rollout, record)) = active_at(&state, &key).zip(state.get(key.as_bytes()))
+            else {
+                continue;
+            };
+            let attendance = Attendance::at(Instant::now(), previous.remove(&key));
+            match advance(context, &state, &rollout, record, attendance).await {
+                Ok(()) => {
+                    attended.insert(key, attendance);
+                }
+                Err(why) => {
+                    tracing::warn!(prefix = rollout.prefix, %why, "could not advance a rollout yet");
+                }
             }
         }
     }
@@ -68,6 +81,7 @@ async fn advance(
     state: &State,
     rollout: &Rollout,
     record: &Entry,
+    attendance: Attendance,
 ) -> Result<(), Status> {
     let (prefix, read_at, now_ms) = (
         &rollout.prefix,
@@ -78,7 +92,8 @@ async fn advance(
         Some(why) => Decision::Revert(why),
         None => match &time::since_jump(state, rollout, now_ms) {
             Some(rollout) => {
-                decision::next(rollout, &Instances::of(state, rollout, now_ms), now_ms)
+                let instances = Instances::of(state, rollout, now_ms, attendance.length_ms());
+                decision::next(rollout, &instances, now_ms)
             }
             None => Decision::Wait,
         },
