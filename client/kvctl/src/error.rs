@@ -9,6 +9,7 @@ use holdfast_client::{
     internal::services::ServiceError,
     transit::TransitError,
 };
+use holdfast_model::advice::without_force;
 use holdfast_os::chain;
 
 use crate::convert::text::escape_lines;
@@ -83,12 +84,13 @@ impl CommandError {
         self
     }
 
-    /// For a person in the console, who may have no context.
-    pub(crate) fn without_advice_on_context(mut self) -> Self {
+    /// For a person in the console, who may have no context and cannot add an option.
+    pub(crate) fn for_console(&self) -> String {
+        let mut message = self.message.clone();
         for advice in [CHECK_ENDPOINTS, USE_OWN_CONTEXT] {
-            self.message = self.message.replace(advice, "");
+            message = message.replace(advice, "");
         }
-        self
+        without_force(&message)
     }
 
     /// Prefixes the message with the context in which the error occurred.

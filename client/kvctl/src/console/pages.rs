@@ -63,7 +63,8 @@ impl Reply {
             Ok(answer) => Self::page(title, html! { (form) (answer) }),
             Err(error) => {
                 let (status, _) = status_and_title(&error);
-                Self::with_status(status, title, html! { (form) (Tone::Bad.message(error)) })
+                let message = Tone::Bad.message(error.for_console());
+                Self::with_status(status, title, html! { (form) (message) })
             }
         }
     }
@@ -80,7 +81,7 @@ impl Reply {
 impl From<CommandError> for Reply {
     fn from(error: CommandError) -> Self {
         let (status, title) = status_and_title(&error);
-        let message = Tone::Bad.message(error.without_advice_on_context());
+        let message = Tone::Bad.message(error.for_console());
         Self::with_status(status, title, message)
     }
 }

@@ -43,7 +43,7 @@ impl Progress {
                 @match &report.result {
                     None => (Tone::Neutral.message(format!("In progress. It continues if you leave this page.\n{steps}"))),
                     Some(Ok(())) => (Tone::Good.message(steps)),
-                    Some(Err(error)) => (Tone::Bad.message(error)),
+                    Some(Err(error)) => (Tone::Bad.message(error.for_console())),
                 }
                 @for warning in &report.warnings { (Tone::Warning.message(warning)) }
             }

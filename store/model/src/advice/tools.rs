@@ -13,11 +13,22 @@ pub fn without_tools(message: &str) -> String {
     if masked == message {
         return masked;
     }
+    let has_command = |text: &str| text.contains(COMMAND);
     let means = format!(" with {COMMAND}");
-    let mut clauses = clauses(&masked).map(|clause| without_asides(clause).replace(&means, ""));
+    let mut clauses =
+        clauses(&masked).map(|clause| without_asides(clause, has_command).replace(&means, ""));
     let cause = clauses.next().unwrap_or_default();
     let mut kept = cause.replace(COMMAND, "a dedicated command");
-    kept.extend(clauses.filter(|clause| !clause.contains(COMMAND)));
+    kept.extend(clauses.filter(|clause| !has_command(clause)));
+    kept
+}
+
+/// The message for someone who has pressed a button, and so cannot add `--force`. The first clause stays.
+pub fn without_force(message: &str) -> String {
+    let has_option = |text: &str| text.contains("--force");
+    let mut clauses = clauses(message).map(|clause| without_asides(clause, has_option));
+    let mut kept = clauses.next().unwrap_or_default();
+    kept.extend(clauses.filter(|clause| !has_option(clause)));
     kept
 }
 
@@ -74,13 +85,13 @@ fn clauses(message: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// Removes the parentheses that contain a command.
-fn without_asides(clause: &str) -> String {
+/// Removes the parentheses whose text is unwanted.
+fn without_asides(clause: &str, is_unwanted: impl Fn(&str) -> bool) -> String {
     let mut parts = clause.split(" (");
     let mut kept = parts.next().unwrap_or_default().to_owned();
     for part in parts {
         match part.split_once(')') {
-            Some((aside, after)) if aside.contains(COMMAND) => kept += after,
+            Some((aside, after)) if is_unwanted(aside) => kept += after,
             _ => kept.extend([" (", part]),
         }
     }
@@ -120,6 +131,20 @@ mod tests {
             ),
         ] {
             assert_eq!(without_tools(message), expected);
+        }
+    }
+
+    #[test]
+    fn advice_to_force_is_left_out_and_other_advice_stays() {
+        for (message, expected) in [
+            ("bad; correct it (or add --force)", "bad; correct it"),
+            ("b is not ready. --force tries it", "b is not ready"),
+            (
+                "--force is bad; see `kvctl fleet`",
+                "--force is bad; see `kvctl fleet`",
+            ),
+        ] {
+            assert_eq!(without_force(message), expected);
         }
     }
 

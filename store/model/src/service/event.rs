@@ -217,7 +217,7 @@ impl Service {
             None => Ok(()),
             Some(set) => Err(Violation(format!(
                 "the hook of {set} fails, so {} may not start with these files on another node; `kvctl fleet` says why. \
-                 Correct that, or add --force",
+                 Correct that (or add --force)",
                 self.name
             ))),
         }

@@ -166,6 +166,7 @@ async fn approve_is_offered_only_while_it_can_succeed() {
     let config = client.config::<Settings>("shop/");
     let _service = config.schema("shop", "1").open().await.unwrap();
     is_withdrawn("this would be refused");
+    assert!(!browser.contains("--force"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

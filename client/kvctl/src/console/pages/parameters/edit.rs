@@ -274,7 +274,7 @@ fn conflict(current: Option<&Entry>) -> String {
 async fn editor(console: &Console, key: &Key, draft: &Draft, error: Option<CommandError>) -> Reply {
     let schemas = schemas(console, key).await;
     let above = html! {
-        @if let Some(error) = &error { (Tone::Bad.message(error)) }
+        @if let Some(error) = &error { (Tone::Bad.message(error.for_console())) }
         @for expectation in schemas.expectations(key) { (Tone::Neutral.message(expectation.describe())) }
     };
     let form = draft.editor(
@@ -291,7 +291,7 @@ async fn editor(console: &Console, key: &Key, draft: &Draft, error: Option<Comma
 
 fn new_key(key: &str, draft: &Draft, cancel: &Link, error: Option<CommandError>) -> Reply {
     let above = html! {
-        @if let Some(error) = &error { (Tone::Bad.message(error)) }
+        @if let Some(error) = &error { (Tone::Bad.message(error.for_console())) }
         label {
             "Key"
             input name="key" value=(key) autocomplete="off" spellcheck="false" required autofocus;
