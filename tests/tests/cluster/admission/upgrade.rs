@@ -9,24 +9,26 @@ use tokio::process::Command;
 
 use super::{TIMEOUT, User, agent, file, proposals::EDITOR, until_has};
 
+fn release() -> Release {
+    Release("ad48458".to_owned())
+}
+
+/// Runs the `kvctl` of that release, because today's does not support its nodes.
+async fn released(user: &User, line: &str) -> String {
+    let mut command = Command::new(release().program("kvctl"));
+    let output = run(command.arg("--context").arg(&user.0).args(line.split(' '))).await;
+    output.success().trim().to_owned()
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "nightly: builds earlier releases"]
 async fn an_open_proposal_and_a_running_rollout_survive_an_upgrade() {
-    let release = Release("ad48458".to_owned());
     let options = ClusterOptions {
-        program: Some(release.program("kvd")),
+        program: Some(release().program("kvd")),
         ..ClusterOptions::default()
     };
     let mut cluster = Cluster::start_with(options).await.unwrap();
     let admin = User::admin(&cluster);
-    let released = async |user: &User, line: &str| {
-        let mut command = Command::new(release.program("kvctl"));
-        run(command.arg("--context").arg(&user.0).args(line.split(' ')))
-            .await
-            .success()
-            .trim()
-            .to_owned()
-    };
     admin.ok("put app/mode old").await;
     let agents = [
         agent(&cluster, "w1", "").await,
@@ -85,7 +87,7 @@ async fn an_open_proposal_and_a_running_rollout_survive_an_upgrade() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "nightly: builds earlier releases"]
 async fn values_that_an_earlier_rollback_has_restored_are_removed() {
-    let program = Some(Release("ad48458".to_owned()).program("kvd"));
+    let program = Some(release().program("kvd"));
     let mut cluster = Cluster::start_with(ClusterOptions {
         nodes: 1,
         program,
@@ -96,23 +98,21 @@ async fn values_that_an_earlier_rollback_has_restored_are_removed() {
     let admin = User::admin(&cluster);
     admin.ok("put app/mode old").await;
     let agent = agent(&cluster, "w1", "").await;
-    admin
-        .ok(&format!(
-            "rollout start app/ --file {} --wait 1s --follow",
-            file(&cluster, "new.toml", "mode = 'new'")
-        ))
-        .await;
-    let finished = admin.json("get app/mode").await["revision"]
-        .as_u64()
-        .unwrap();
-    admin
-        .ok(&format!("rollback app/ --prefix --to {}", finished - 1))
-        .await;
-    admin.ok("get app/mode@role:rollout").await;
-    admin
-        .ok("put unread/_rollout@role:rollout w1 --type list")
-        .await;
-    admin.ok("put bank/limit@role:rollout 1").await;
+    let new = file(&cluster, "new.toml", "mode = 'new'");
+    let start = format!("rollout start app/ --file {new} --wait 1s");
+    released(&admin, &start).await;
+    let finished = wait::until("the end of the rollout", TIMEOUT, || async {
+        let mode = admin.json("get app/mode").await;
+        mode["revision"].as_u64().filter(|_| mode["value"] == "new")
+    });
+    let rollback = format!(
+        "rollback app/ --prefix --to {}",
+        finished.await.unwrap() - 1
+    );
+    released(&admin, &rollback).await;
+    released(&admin, "get app/mode@role:rollout").await;
+    released(&admin, "put unread/_rollout@role:rollout w1 --type list").await;
+    released(&admin, "put bank/limit@role:rollout 1").await;
 
     cluster.upgrade_together().unwrap();
     until_has(&agent, "old").await;
