@@ -1,8 +1,8 @@
 //! What services expect of a key, from the schemas that they published.
 
 use holdfast_client::{
-    Client, ConfigSchema, Entry, FieldDescription, Key, KeyRange, Operation, ProposedChange,
-    RangeOptions, SchemaChecker, Transaction, Value, ValueKind, limits,
+    Client, ConfigSchema, Entry, FieldDescription, Key, KeyRange, Operation, RangeOptions,
+    SchemaChecker, StoredChange, Transaction, Value, ValueKind, limits,
 };
 use holdfast_model::layer::split_layer;
 use serde_json::{Value as Json, json};
@@ -165,12 +165,14 @@ pub(crate) struct ApprovalOutlook {
     pub(crate) rollout: u64,
 }
 
-/// Like [`warn_about_refused`], for the keys of a proposal. Also names those that have changed since.
+/// Like [`warn_about_refused`], for the keys of a proposal. Also names those that have changed since. Readers get these
+/// warnings too. If there is none, a node rehearses the caller's approval.
 pub(crate) async fn warn_about_proposal(
     output: &Output,
     client: &Client,
-    change: &ProposedChange,
+    found: &StoredChange,
 ) -> ApprovalOutlook {
+    let change = &found.change;
     let mut has_changed = false;
     for proposed in &change.keys {
         if let Ok(present) = client.get(proposed.key.as_str()).await
@@ -196,9 +198,18 @@ pub(crate) async fn warn_about_proposal(
     let values = keys.iter().map(|(key, value)| (key, value.as_ref()));
     let breaks_rules = warn_about_refused(output, client, values).await;
     ApprovalOutlook {
-        is_refused: has_changed || breaks_rules,
+        is_refused: has_changed || breaks_rules || warn_about_approval(output, client, found).await,
         rollout,
     }
+}
+
+/// Returns whether a node knows a problem.
+async fn warn_about_approval(output: &Output, client: &Client, found: &StoredChange) -> bool {
+    let problems = client.changes().preview(found).await.unwrap_or_default();
+    for problem in &problems {
+        output.warn(format_args!("an approval would be refused: {problem}"));
+    }
+    !problems.is_empty()
 }
 
 impl Expectation<'_> {

@@ -913,6 +913,10 @@ pub struct CheckRequest {
     /// Someone else will write `batches`, so the caller needs only the right to read their keys.
     #[prost(bool, tag = "5")]
     pub as_reader: bool,
+    /// Instead of `transaction`: the key of an open proposal, which the caller may read. The problems are those that the
+    /// caller's approval would meet. A missing right to approve is none of them, and ends the search for them.
+    #[prost(bytes = "bytes", tag = "6")]
+    pub proposal: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CheckResponse {

@@ -233,6 +233,14 @@ impl Kv for KvService {
         request: Request<v1::CheckRequest>,
     ) -> Result<Response<v1::CheckResponse>, Status> {
         let (request, caller, deadline) = unpack(request);
+        if !request.proposal.is_empty() {
+            let problem =
+                proposals::preview(&self.context, &request.proposal, &caller, deadline).await?;
+            return Ok(Response::new(v1::CheckResponse {
+                header: self.context.header_now(),
+                problems: Vec::from_iter(problem),
+            }));
+        }
         if !request.batches.is_empty() {
             let rehearsal = if request.as_reader {
                 Rehearsal::AsReader

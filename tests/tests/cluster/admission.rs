@@ -5,6 +5,7 @@ mod bulk;
 mod calls;
 mod keys;
 mod model;
+mod previews;
 mod proposals;
 mod races;
 mod records;

@@ -1,5 +1,6 @@
 //! Proposals: one is written once, and then only decided.
 
+mod approval;
 mod approve;
 pub(crate) mod plaintext;
 mod secrets;
@@ -15,7 +16,7 @@ use holdfast_model::{
 };
 use holdfast_proto::{Key, KeyRange, Revision};
 
-pub(crate) use self::approve::approve;
+pub(crate) use self::approve::{approve, preview};
 use holdfast_kernel::{
     admission::{
         Actor, Failure, records,

@@ -140,6 +140,8 @@ async fn approve_is_offered_only_while_it_can_succeed() {
     let ann = admin.create("identity issue ann --role operator").await;
     let ann = holdfast_client::Context::load(&ann.context).unwrap();
     let ann = holdfast_client::Client::connect(&ann).await.unwrap();
+    let rules = "--allow read,write:shop/ --allow read:changes/shop/";
+    let _approver = subject.switch_to("approver", rules).await;
     let open = |proposal: &Key| {
         browser.open(&format!("changes-proposal?key={proposal}"));
         browser.expect("main button", "Approve");
@@ -159,7 +161,7 @@ async fn approve_is_offered_only_while_it_can_succeed() {
 
     open(&propose("50").await);
     subject.kvctl("grant remove ann operator").await;
-    is_withdrawn("client/ann may no longer propose");
+    is_withdrawn("client/ann may not propose");
     subject.kvctl("grant add ann operator").await;
 
     open(&propose("soon").await);

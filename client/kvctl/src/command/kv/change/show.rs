@@ -80,7 +80,7 @@ pub(super) async fn show(
     reveal: &Reveal,
 ) -> Result<(), CommandError> {
     if found.change.state == ChangeState::Proposed {
-        schemas::warn_about_proposal(&session.output, client, &found.change).await;
+        schemas::warn_about_proposal(&session.output, client, &found).await;
     }
     // The decision has deleted the secrets.
     let open_at = found.revision.get() - u64::from(found.change.state != ChangeState::Proposed);

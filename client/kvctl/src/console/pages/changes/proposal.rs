@@ -1,8 +1,6 @@
 //! A proposal: its difference, and the decision. Only the revision that the page has shown is decided.
 
-use holdfast_client::{
-    Capability, ChangeState, Key, KeyRange, ProposedChange, Secret, StoredChange, Value,
-};
+use holdfast_client::{Capability, ChangeState, Key, Secret, StoredChange, Value};
 use holdfast_model::proposal::secret_key;
 use maud::{Markup, html};
 
@@ -15,7 +13,6 @@ use crate::{
     console::{
         pages::{Outcome, Reply},
         request::{Link, Request},
-        rights::KeyRights,
         shown,
         state::Console,
         view::{Tone, diff::diff, field, keys, shorten, warnings},
@@ -65,10 +62,8 @@ pub(in crate::console::pages) async fn show(console: &Console, request: &Request
     let output = Output::collecting();
     let mut rollout = 0;
     if is_open && may_read {
-        let outlook = schemas::warn_about_proposal(&output, &console.client, change).await;
-        let has_secrets = has_its_secrets(console, &found, &output).await?;
-        let is_valid = author_may_propose(console, &found, &output).await?;
-        may_approve = may_approve && has_secrets && is_valid && !outlook.is_refused;
+        let outlook = schemas::warn_about_proposal(&output, &console.client, &found).await;
+        may_approve = may_approve && !outlook.is_refused;
         rollout = outlook.rollout;
     }
     let is_own = console.operator.lock().identity == found.author;
@@ -147,49 +142,6 @@ async fn is_approver(
     console
         .may(Capability::Write, approval.as_ref().unwrap_or(key))
         .await
-}
-
-/// Warns if a proposed secret has been destroyed or replaced, as far as the operator may list it.
-async fn has_its_secrets(
-    console: &Console,
-    found: &StoredChange,
-    output: &Output,
-) -> Result<bool, CommandError> {
-    for staged in found.change.secret_keys(&found.key).unwrap_or_default() {
-        let rights = KeyRights::ask(console, &staged).await?;
-        let current = rights.current(console, &staged).await?;
-        if rights.may_list && current.is_none_or(|it| it.modified != found.revision) {
-            output.warn("a proposed secret is gone, so the proposal cannot be approved");
-            return Ok(false);
-        }
-    }
-    Ok(true)
-}
-
-/// Warns if the author has lost the right to propose these keys. Only an administrator may ask for the rights of others.
-async fn author_may_propose(
-    console: &Console,
-    found: &StoredChange,
-    output: &Output,
-) -> Result<bool, CommandError> {
-    let (access, author) = (console.client.access(), &found.author);
-    if !author.starts_with("client/")
-        || !access.can("", Capability::AdminPolicy, None).await?.allowed
-    {
-        return Ok(true);
-    }
-    for proposed in &found.change.keys {
-        let name = Key::new(format!("{}{}", ProposedChange::PREFIX, proposed.key));
-        let range = name.ok().map(|name| KeyRange::single(&name));
-        if range.is_some() && !access.can(author, Capability::Write, range).await?.allowed {
-            output.warn(format_args!(
-                "{author} may no longer propose changes of {}, so the proposal cannot be approved",
-                proposed.key
-            ));
-            return Ok(false);
-        }
-    }
-    Ok(true)
 }
 
 fn done(found: &StoredChange, message: String) -> Reply {
