@@ -314,6 +314,39 @@ async fn an_outage_of_the_cluster_neither_reverts_a_rollout_nor_skips_a_step() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: the outage lasts until instances would be silent"]
+async fn a_rollout_that_begins_just_after_an_outage_waits_for_its_instances() {
+    let mut cluster = Cluster::of(1).await.unwrap();
+    let client = cluster.client().await.unwrap();
+    write(&client, 1).await;
+    let service = Service::start(&client).await;
+    wait::until("all reports", TIMEOUT, || async {
+        (client.fleet().list("shop/").await.ok()?.entries.len() == INSTANCES).then_some(())
+    })
+    .await
+    .unwrap();
+
+    cluster.kill(0);
+    // They return only when the rollout has begun.
+    drop(service);
+    tokio::time::sleep(Duration::from_millis(SILENT_MS + 5_000)).await;
+    cluster.run(0).unwrap();
+    let client = cluster.client_waiting(TIMEOUT).await.unwrap();
+    client.rollouts().start(rollout(2)).await.unwrap();
+    // The leader looks at a rollout several times a second.
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    let service = Service::start(&client).await;
+
+    let ended = until(&client, "the end", |one| !one.state.is_active()).await;
+    assert_eq!(
+        (ended.state, ended.step),
+        (RolloutState::Finished, 3),
+        "{ended:?}"
+    );
+    service.assert_consistent();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_instance_that_overrides_the_keys_under_its_short_name_is_not_the_first() {
     let cluster = Cluster::of(1).await.unwrap();
     let client = cluster.client().await.unwrap();

@@ -44,7 +44,7 @@ impl Outage {
     }
 
     /// Describes an outage that is longer than a failover.
-    pub(crate) fn problem(&self) -> Option<String> {
+    pub fn problem(&self) -> Option<String> {
         let (what, time) = match (self.reads.failing(), self.writes.failing()) {
             (Some(reads), Some(writes)) => ("writes and linearizable reads", reads.max(writes)),
             (Some(reads), None) => ("linearizable reads", reads),

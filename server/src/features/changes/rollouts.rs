@@ -3,6 +3,8 @@
 mod attendance;
 mod decision;
 mod overrides;
+#[cfg(test)]
+mod simulation;
 pub(crate) mod task;
 mod time;
 

@@ -16,7 +16,7 @@ use holdfast_model::{
 };
 use holdfast_proto::{KeyRange, v1::FleetState};
 
-use super::overrides::Overrides;
+use super::{overrides::Overrides, time};
 use crate::features::fleet::readers;
 
 /// The next step of the leader.
@@ -39,7 +39,7 @@ pub(super) enum Decision {
 
 /// The service instances under the prefix of a rollout, by name.
 #[derive(Debug, Default)]
-pub(super) struct Instances {
+struct Instances {
     all: BTreeMap<String, Instance>,
     /// The number of new values that the keys of an instance's node or roles override.
     overridden: BTreeMap<String, usize>,
@@ -68,7 +68,7 @@ enum Instance {
 }
 
 impl Instances {
-    pub(super) fn of(state: &State, rollout: &Rollout, now_ms: u64, attended_ms: u64) -> Self {
+    fn of(state: &State, rollout: &Rollout, now_ms: u64, attended_ms: u64) -> Self {
         let selected = KeyRange::prefix(rollout.instances_key());
         let selected_at = state.last_change(&selected);
         let written_at = |key: String| Some(state.get(key.as_bytes())?.meta.at);
@@ -91,18 +91,14 @@ impl Instances {
             if ItemKind::HookNotNeeded.is_in(stored.report.items()) {
                 standbys.insert(key.instance.to_string());
             }
-            let silent_ms = now_ms.saturating_sub(stored.received_at.as_millis());
+            let is_overdue = now_ms.saturating_sub(stored.received_at.as_millis()) > SILENT_MS;
             let is_absent = is_answer_due && Some(stored.received_at) < began_at;
-            let was_silent =
-                began_at.is_some_and(|at| at.millis_since(stored.received_at) > SILENT_MS);
-            let instance = if is_absent {
-                Instance::Silent
-            } else if silent_ms <= SILENT_MS {
-                Instance::of(rollout, &stored.report, selected_at)
-            } else if was_silent || attended_ms > SILENT_MS {
+            let instance = if is_overdue && attended_ms <= SILENT_MS {
+                Instance::Unheard
+            } else if is_overdue || is_absent {
                 Instance::Silent
             } else {
-                Instance::Unheard
+                Instance::of(rollout, &stored.report, selected_at)
             };
             awaits_report |= match instance {
                 Instance::Silent => false,
@@ -156,7 +152,15 @@ impl Instance {
     }
 }
 
-pub(super) fn next(rollout: &Rollout, instances: &Instances, now_ms: u64) -> Decision {
+pub(super) fn decide(state: &State, rollout: &Rollout, now_ms: u64, attended_ms: u64) -> Decision {
+    let Some(rollout) = time::since_jump(state, rollout, now_ms) else {
+        return Decision::Wait;
+    };
+    let instances = Instances::of(state, &rollout, now_ms, attended_ms);
+    next(&rollout, &instances, now_ms)
+}
+
+fn next(rollout: &Rollout, instances: &Instances, now_ms: u64) -> Decision {
     let waited_ms = now_ms
         .saturating_sub(rollout.step_began_ms)
         .min(instances.attended_ms);

@@ -5,8 +5,6 @@
 //! continues where the previous one ended.
 
 use std::{
-    collections::BTreeMap,
-    mem,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -23,41 +21,53 @@ use holdfast_model::{
     transaction::{Condition, Operation, Transaction},
 };
 use holdfast_proto::{Key, KeyError, limits};
+use holdfast_raft::ticks;
+use parking_lot::Mutex;
 use tonic::{Code, Status};
 
 use super::{
     Active, active_at,
     attendance::Attendance,
-    decision::{self, Decision, Instances},
-    leftovers, obstacle, time,
+    decision::{self, Decision},
+    leftovers, obstacle,
 };
 use crate::features::changes::open_staged;
 
 /// Runs until the node stops.
 pub(crate) async fn run(context: Arc<NodeContext>) {
-    let both = async { tokio::join!(advance_all(&context), clean_up_once(&context)) };
-    context.closing.run_until_cancelled(both).await;
+    let attendance = Mutex::default();
+    let all = async {
+        tokio::join!(
+            attend(&context, &attendance),
+            advance_all(&context, &attendance),
+            clean_up_once(&context)
+        )
+    };
+    context.closing.run_until_cancelled(all).await;
 }
 
-async fn advance_all(context: &Arc<NodeContext>) {
+async fn attend(context: &NodeContext, attendance: &Mutex<Attendance>) {
+    let mut intervals = ticks(Attendance::INTERVAL);
+    loop {
+        intervals.tick().await;
+        if context.leadership().is_self_ready && context.outage.problem().is_none() {
+            attendance.lock().confirm(Instant::now());
+        }
+    }
+}
+
+async fn advance_all(context: &Arc<NodeContext>, attendance: &Mutex<Attendance>) {
     let mut duties = Duties::<Active>::new(context, POLL_INTERVAL);
-    let mut attended = BTreeMap::new();
     loop {
         let (state, active) = duties.next().await;
-        let mut previous = mem::take(&mut attended);
         for Active(key) in active {
             let Some((rollout, record)) = active_at(&state, &key).zip(state.get(key.as_bytes()))
             else {
                 continue;
             };
-            let attendance = Attendance::at(Instant::now(), previous.remove(&key));
-            match advance(context, &state, &rollout, record, attendance).await {
-                Ok(()) => {
-                    attended.insert(key, attendance);
-                }
-                Err(why) => {
-                    tracing::warn!(prefix = rollout.prefix, %why, "could not advance a rollout yet");
-                }
+            let attended_ms = attendance.lock().length_ms(Instant::now());
+            if let Err(why) = advance(context, &state, &rollout, record, attended_ms).await {
+                tracing::warn!(prefix = rollout.prefix, %why, "could not advance a rollout yet");
             }
         }
     }
@@ -81,7 +91,7 @@ async fn advance(
     state: &State,
     rollout: &Rollout,
     record: &Entry,
-    attendance: Attendance,
+    attended_ms: u64,
 ) -> Result<(), Status> {
     let (prefix, read_at, now_ms) = (
         &rollout.prefix,
@@ -90,13 +100,7 @@ async fn advance(
     );
     let decision = match obstacle(state, rollout) {
         Some(why) => Decision::Revert(why),
-        None => match &time::since_jump(state, rollout, now_ms) {
-            Some(rollout) => {
-                let instances = Instances::of(state, rollout, now_ms, attendance.length_ms());
-                decision::next(rollout, &instances, now_ms)
-            }
-            None => Decision::Wait,
-        },
+        None => decision::decide(state, rollout, now_ms, attended_ms),
     };
     let revert = |why: &str| {
         tracing::warn!(prefix, why, "a rollout is reverted");
