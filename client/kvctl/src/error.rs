@@ -9,7 +9,7 @@ use holdfast_client::{
     internal::services::ServiceError,
     transit::TransitError,
 };
-use holdfast_model::advice::without_force;
+use holdfast_model::advice::without_options;
 use holdfast_os::chain;
 
 use crate::convert::text::escape_lines;
@@ -90,7 +90,7 @@ impl CommandError {
         for advice in [CHECK_ENDPOINTS, USE_OWN_CONTEXT] {
             message = message.replace(advice, "");
         }
-        without_force(&message)
+        without_options(&message)
     }
 
     /// Prefixes the message with the context in which the error occurred.

@@ -2,7 +2,7 @@
 
 mod tools;
 
-pub use self::tools::{without_calls, without_force, without_tools};
+pub use self::tools::{without_calls, without_options, without_tools};
 
 /// A word for the shell. Users choose the names in the commands of findings.
 pub fn quoted(word: &str) -> String {

@@ -1,6 +1,7 @@
 //! `kvctl console`, in headless Chromium and over plain HTTP.
 
 mod administration;
+mod advice;
 mod apps;
 pub(crate) mod browser;
 mod buttons;

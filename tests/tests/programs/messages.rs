@@ -184,7 +184,6 @@ const NEVER_SHOWN: &[&str] = &[
     "server/src/api/access/renewal.rs",
     // What `kvctl app` and `kvctl service` say about their own options.
     "store/model/src/app/definition.rs",
-    "store/model/src/service/event.rs",
     "store/model/src/service/maintenance.rs",
     // Root's access to files, systemd, and the labels of cryptography.
     "store/os/src/guarded_fs",

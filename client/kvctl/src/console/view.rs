@@ -7,7 +7,7 @@ pub(super) mod keys;
 pub(super) mod layout;
 mod prose;
 
-use holdfast_model::advice::without_force;
+use holdfast_model::advice::without_options;
 use maud::{Markup, html};
 
 pub(super) use self::prose::prose;
@@ -83,7 +83,7 @@ pub(super) fn cells<const N: usize>(texts: [String; N]) -> Markup {
 pub(super) fn warnings(output: Output) -> Markup {
     let warnings = output.into_warnings();
     html! {
-        @for warning in warnings.iter().take(PAGE_ROWS) { (Tone::Warning.message(without_force(warning))) }
+        @for warning in warnings.iter().take(PAGE_ROWS) { (Tone::Warning.message(without_options(warning))) }
         @if warnings.len() > PAGE_ROWS { (Tone::Warning.message(format!("There are {} warnings in all.", warnings.len()))) }
     }
 }

@@ -24,7 +24,12 @@ pub(crate) fn parse(raw: RawValue, kind: Option<ValueKind>) -> Result<Value, Com
         (RawValue::Argument(text), ValueKind::Bytes) => BASE64_STANDARD
             .decode(&text)
             .map(|bytes| Value::Bytes(bytes.into()))
-            .map_err(|_| invalid(kind, "use base64, or pass the bytes with --file or -"))?,
+            .map_err(|_| {
+                invalid(
+                    kind,
+                    "use base64 (or pass the bytes to `kvctl` with --file or -)",
+                )
+            })?,
         (RawValue::Bytes(bytes), _) => {
             let text = String::from_utf8(bytes)
                 .map_err(|_| invalid(kind, "it is not UTF-8; use --type bytes for binary data"))?;
@@ -81,7 +86,7 @@ fn parse_text(text: String, kind: ValueKind) -> Result<Value, CommandError> {
         ValueKind::Sealed => {
             return Err(invalid(
                 kind,
-                "use `kvctl secret put`, with --propose for a proposal",
+                "use `kvctl secret put` (for a proposal, add --propose in `kvctl`)",
             ));
         }
     })

@@ -10,7 +10,7 @@ pub(crate) fn compile(option: &str, patterns: &[String]) -> Result<GlobSet, Comm
     let mut set = GlobSetBuilder::new();
     let invalid = |error: globset::Error| {
         CommandError::usage(format!(
-            "{option}: {error}; use * for any characters, as in '*password*'"
+            "a pattern ({option} in `kvctl`) is invalid: {error}; use * for any characters, as in '*password*'"
         ))
     };
     for pattern in patterns {

@@ -233,7 +233,7 @@ pub(super) fn objections(context: &NodeContext, write: &Write) -> Result<Vec<Str
             .map(|failure| Status::from(failure).message().to_owned());
         let objections = review.objections(context).into_iter();
         let objections =
-            objections.map(|it| format!("{}; `kvctl` with --force writes it anyway", it.message));
+            objections.map(|it| format!("{} (`kvctl` with --force writes it anyway)", it.message));
         Ok(broken.into_iter().chain(objections).collect())
     })
 }

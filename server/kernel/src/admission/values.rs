@@ -72,7 +72,7 @@ pub fn refuse_plaintext(key: &[u8], secrecy: Secrecy<'_>) -> Status {
     };
     Reason::IsSecret.status(format!(
         "{cause}, and a plaintext value would be readable by everyone who may read the key; nothing was written; store it \
-         as a secret with `kvctl secret put {key}`, or confirm the plaintext with `kvctl put --replace-secret`",
+         as a secret with `kvctl secret put {key}` (or confirm the plaintext with `kvctl put --replace-secret`)",
         key = quoted(&key)
     ))
 }

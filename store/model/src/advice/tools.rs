@@ -23,13 +23,13 @@ pub fn without_tools(message: &str) -> String {
     kept
 }
 
-/// The message for someone who has pressed a button, and so cannot add `--force`. The first clause stays.
-pub fn without_force(message: &str) -> String {
-    let has_option = |text: &str| text.contains("--force");
-    let mut clauses = clauses(message).map(|clause| without_asides(clause, has_option));
-    let mut kept = clauses.next().unwrap_or_default();
-    kept.extend(clauses.filter(|clause| !has_option(clause)));
-    kept
+/// The message for someone who has pressed a button, and so cannot add an option.
+///
+/// Advice about an option stands in parentheses that name `kvctl` in backticks, so a user's text in the message stays.
+pub fn without_options(message: &str) -> String {
+    without_asides(message, |aside| {
+        aside.contains("`kvctl") && aside.contains("--")
+    })
 }
 
 /// The text for someone who cannot call the library, such as the operator of `kvd`.
@@ -106,6 +106,8 @@ const COMMAND: char = '\u{fffc}';
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
+
     use super::*;
 
     #[test]
@@ -134,17 +136,12 @@ mod tests {
         }
     }
 
-    #[test]
-    fn advice_to_force_is_left_out_and_other_advice_stays() {
-        for (message, expected) in [
-            ("bad; correct it (or add --force)", "bad; correct it"),
-            ("b is not ready. --force tries it", "b is not ready"),
-            (
-                "--force is bad; see `kvctl fleet`",
-                "--force is bad; see `kvctl fleet`",
-            ),
-        ] {
-            assert_eq!(without_force(message), expected);
+    proptest! {
+        #[test]
+        fn advice_about_an_option_is_left_out_and_the_value_stays(value in "(--force|kvctl|[a;.() ]){0,12}") {
+            let cause = format!("found {value:?} (web 1); correct it");
+            let message = format!("{cause} (or add --force in `kvctl`); see `kvctl fleet --check`");
+            prop_assert_eq!(without_options(&message), format!("{cause}; see `kvctl fleet --check`"));
         }
     }
 

@@ -217,7 +217,7 @@ impl Service {
             None => Ok(()),
             Some(set) => Err(Violation(format!(
                 "the hook of {set} fails, so {} may not start with these files on another node; `kvctl fleet` says why. \
-                 Correct that (or add --force)",
+                 Correct that (or add --force in `kvctl`)",
                 self.name
             ))),
         }
@@ -265,8 +265,8 @@ impl Service {
         }
         let to = to.or(self.heir()).ok_or_else(|| {
             Violation(format!(
-                "no other node is ready for {name}, or it has failed there; `kvctl service status {name}` says why, and \
-                 --to names a node that has failed"
+                "no other node is ready for {name}, or it has failed there; `kvctl service status {name}` says why. A node \
+                 on which it has failed takes over only if you name it (--to in `kvctl`)"
             ))
         })?;
         if self.active() == Some(to) {
@@ -283,7 +283,7 @@ impl Service {
         let keeps_edits = is_forced && can_stand_in;
         if let Some(obstacle) = self.obstacle(to).filter(|_| !keeps_edits) {
             let advice = if can_stand_in {
-                ". --force tries the files that it has"
+                " (`kvctl` with --force tries the files that it has)"
             } else {
                 ""
             };

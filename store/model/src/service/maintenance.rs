@@ -113,8 +113,8 @@ impl Maintenance {
     pub(super) fn refusal(&self, service: &Service) -> String {
         let (name, node) = (&service.name, &self.node);
         format!(
-            "{name} is in maintenance, and may run on {node}; start the agent there, and run `kvctl service resume {name}`. \
-             If {node} is switched off, add --force"
+            "{name} is in maintenance, and may run on {node}; start the agent there, and run `kvctl service resume {name}` \
+             (if {node} is switched off, add --force in `kvctl`)"
         )
     }
 }

@@ -3,6 +3,7 @@
 use std::fs;
 
 use holdfast_client::{Client, Context, DestroyOptions, Key, KeyRange, PutOptions};
+use holdfast_model::advice::without_options;
 use holdfast_tests::operator::Operator;
 
 use super::{
@@ -90,7 +91,7 @@ async fn a_dry_run_says_the_same_in_the_console_and_in_kvctl() {
             let printed = said.lines().filter_map(|line| line.strip_prefix(label));
             assert_eq!(
                 messages(&page, class),
-                Vec::from_iter(printed.map(letters)),
+                Vec::from_iter(printed.map(|line| letters(&without_options(line)))),
                 "{page}"
             );
         }

@@ -42,7 +42,7 @@ async fn a_script_is_refused_with_both_ways_on() {
         ran.fails(2, &["nothing was written"]);
     }
     let refused = import(&cluster, "a.yaml", FILE, &["--secret", "*password*"]).await;
-    refused.fails(2, &["inside of users", "--secret 'users'"]);
+    refused.fails(2, &["inside of users", "--secret", "pattern 'users'"]);
     assert_eq!(operator.json("list f/").await["count"], 0);
 
     let both = ["--secret=password", "--secret=users", "--plaintext=*"];

@@ -194,7 +194,7 @@ fn check_guessed_root(
     if *extent == Extent::File && changes.clone().any(|change| change.after.is_none()) {
         return Err(CommandError::usage(format!(
             "the file deletes keys, so it must be clear which registry key {prefix} stands for; nothing was \
-             imported. Add --root '{root}', or the key above it that the first import had"
+             imported. Name its registry key (--root in `kvctl`): '{root}', or the key above it that the first import had"
         )));
     }
     let is_other =
@@ -203,7 +203,7 @@ fn check_guessed_root(
     if has_other_keys && plan.unchanged().is_empty() && changes.all(|it| it.before.is_none()) {
         output.warn(format_args!(
             "none of the file's keys exist under {prefix} yet: they are relative to {root}. If {prefix} stands for \
-             another registry key, name it with `kvctl import` and --root"
+             another registry key, name that one (--root in `kvctl import`)"
         ));
     }
     Ok(())

@@ -101,7 +101,7 @@ impl Earlier {
             Some(read) if content.dialect.is_some() => {
                 output.warn(format_args!(
                     "the file looks like one for {own}, but is read for {known}, as the last import to {prefix} was; \
-                     --dialect decides"
+                     a dialect that you name decides (--dialect in `kvctl`)"
                 ));
                 *content = read;
             }
@@ -138,7 +138,7 @@ impl Earlier {
         match splits.find(|(_, folder)| found(folder) >= own) {
             Some((above, folder)) => Err(CommandError::usage(format!(
                 "the file's keys exist in {prefix}{folder}, so it must be clear which registry key {prefix} stands for; \
-                 nothing was imported. Use `kvctl import` with --root '{above}', or with --root '{root}'"
+                 nothing was imported. Name its registry key (--root in `kvctl import`): '{above}' or '{root}'"
             ))),
             None => Ok(()),
         }
@@ -168,7 +168,7 @@ impl Earlier {
             if !pairs.is_empty() {
                 output.warn(format_args!(
                     "the file spells these settings of {} in another way, so the old values may win: {}; delete the old \
-                     keys, as --sync does",
+                     keys (`kvctl import --sync` does that)",
                     file.prefix,
                     pairs.join(", ")
                 ));

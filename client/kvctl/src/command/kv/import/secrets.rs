@@ -110,16 +110,16 @@ fn matching(
     }
     if let Some(first) = lists.first() {
         return Err(CommandError::usage(format!(
-            "{option} matches names inside of {}, but a list is one value; nothing was imported. Name the whole \
-             list with {option} '{}', or make it a table in the file",
+            "a pattern ({option} in `kvctl`) matches names inside of {}, but a list is one value; nothing was imported. \
+             Name the whole list with the pattern '{}', or make it a table in the file",
             lists.join(", "),
             globset::escape(first)
         )));
     }
     match is_used.iter().position(|used| !used) {
         Some(unused) => Err(CommandError::usage(format!(
-            "no key of the file matches {option} '{}'; nothing was imported. Patterns are compared with the whole \
-             key below the prefix, and * stands for any characters",
+            "no key of the file matches the pattern '{}' ({option} in `kvctl`); nothing was imported. Patterns are compared \
+             with the whole key below the prefix, and * stands for any characters",
             patterns[unused]
         ))),
         None => Ok(names),

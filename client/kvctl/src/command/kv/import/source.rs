@@ -110,12 +110,13 @@ impl FileArguments {
             .ok_or_else(|| {
                 let name = path.display();
                 CommandError::usage(format!(
-                    "cannot tell the format from the name {name}; add --format"
+                    "cannot tell the format from the name {name}; name the format (--format in `kvctl`)"
                 ))
             })?;
         if let Some(dialect) = self.dialect.filter(|dialect| dialect.format() != format) {
             return Err(CommandError::usage(format!(
-                "{dialect} is a dialect of {}, but the format is {format}; leave out --dialect, or add --format",
+                "{dialect} is a dialect of {}, but the format is {format}; leave out the dialect, or name the format \
+                 (--dialect and --format in `kvctl`)",
                 dialect.format()
             )));
         }
@@ -177,10 +178,11 @@ pub(crate) fn warn_about(output: &Output, warnings: &[FileWarning]) {
     for (reason, sentence) in FileWarning::summarize(warnings) {
         let advice = match reason {
             WarningReason::Dialects => {
-                "; name your program with --dialect php, mysql, samba or python; for another program, samba changes the fewest characters"
+                "; name your program as the dialect (--dialect in `kvctl`): php, mysql, samba or python; for another program, \
+                 samba changes the fewest characters"
             }
             WarningReason::YamlVersions => {
-                "; add --dialect yaml-1.1 (PyYAML, Ansible, SnakeYAML) or --dialect yaml-1.2, or put them in quotes"
+                "; put them in quotes, or name the dialect (--dialect in `kvctl`): yaml-1.1 (PyYAML, Ansible, SnakeYAML) or yaml-1.2"
             }
             WarningReason::Spelling => {
                 "; put them in quotes if your program reads them as text, as .NET does"
@@ -209,7 +211,7 @@ pub(super) fn refused(path: &Path, why: impl Display) -> CommandError {
 pub(super) fn not_settings(path: &Path, found: Recognised) -> CommandError {
     refused(
         path,
-        format_args!("{found}. If that is a mistake, run kvctl with --as-is"),
+        format_args!("{found} (if that is a mistake, run `kvctl` with --as-is)"),
     )
 }
 

@@ -49,13 +49,13 @@ pub(in crate::console::pages) fn form(request: &Request) -> Reply {
             label.drop { "Drop a file here, or choose one" input type="file" required; }
             div.row {
                 label { "Prefix" input name="prefix" value=(request.text("prefix")) autocomplete="off" required; }
-                (field("Keys to encrypt (--secret)", "secrets", "", "*password* *token"))
+                (field("Keys to encrypt", "secrets", "", "*password* *token"))
             }
             div.row {
                 (select("Format", "format", Some("Detect"), &formats, ""))
-                (select("Dialect (--dialect)", "dialect", Some("Detect"), &dialects, ""))
+                (select("Dialect", "dialect", Some("Detect"), &dialects, ""))
                 (field("Encoding", "encoding", "", "UTF-8 or UTF-16"))
-                (field("Registry key of the prefix (--root)", "root", "", "For .reg files"))
+                (field("Registry key of the prefix", "root", "", "For .reg files"))
             }
             div { button { "Dry run" } }
         }
