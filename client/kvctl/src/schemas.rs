@@ -203,13 +203,13 @@ pub(crate) async fn warn_about_proposal(
     }
 }
 
-/// Returns whether a node knows a problem.
+/// Returns whether a node would refuse it. Many who look at a proposal may not approve it, so that is worth no warning.
 async fn warn_about_approval(output: &Output, client: &Client, found: &StoredChange) -> bool {
-    let problems = client.changes().preview(found).await.unwrap_or_default();
-    for problem in &problems {
+    let preview = client.changes().preview(found).await.unwrap_or_default();
+    for problem in &preview.problems {
         output.warn(format_args!("an approval would be refused: {problem}"));
     }
-    !problems.is_empty()
+    preview.is_denied || !preview.problems.is_empty()
 }
 
 impl Expectation<'_> {

@@ -914,7 +914,7 @@ pub struct CheckRequest {
     #[prost(bool, tag = "5")]
     pub as_reader: bool,
     /// Instead of `transaction`: the key of an open proposal, which the caller may read. The problems are those that the
-    /// caller's approval would meet. A missing right to approve is none of them, and ends the search for them.
+    /// caller's approval would meet.
     #[prost(bytes = "bytes", tag = "6")]
     pub proposal: ::prost::bytes::Bytes,
 }
@@ -925,6 +925,9 @@ pub struct CheckResponse {
     /// why it would be refused
     #[prost(string, repeated, tag = "2")]
     pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// the caller may not approve the proposal, so it can have further problems
+    #[prost(bool, tag = "3")]
+    pub is_denied: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ApproveResponse {

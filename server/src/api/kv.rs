@@ -234,12 +234,8 @@ impl Kv for KvService {
     ) -> Result<Response<v1::CheckResponse>, Status> {
         let (request, caller, deadline) = unpack(request);
         if !request.proposal.is_empty() {
-            let problem =
-                proposals::preview(&self.context, &request.proposal, &caller, deadline).await?;
-            return Ok(Response::new(v1::CheckResponse {
-                header: self.context.header_now(),
-                problems: Vec::from_iter(problem),
-            }));
+            let preview = proposals::preview(&self.context, &request.proposal, &caller, deadline);
+            return preview.await.map(Response::new);
         }
         if !request.batches.is_empty() {
             let rehearsal = if request.as_reader {
@@ -274,6 +270,7 @@ impl Kv for KvService {
         Ok(Response::new(v1::CheckResponse {
             header: self.context.header_with(revision, remarks.await?),
             problems,
+            is_denied: false,
         }))
     }
 

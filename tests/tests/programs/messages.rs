@@ -5,7 +5,7 @@
 
 use std::{fs, path::Path};
 
-use holdfast_model::advice::{without_calls, without_tools};
+use holdfast_model::advice::{without_calls, without_options, without_tools};
 
 #[test]
 fn no_text_shows_a_tool_to_the_customers_of_a_product() {
@@ -30,6 +30,21 @@ fn no_text_shows_a_tool_to_the_customers_of_a_product() {
         "in the server, put the whole command in backticks; in the SDK, leave it out:\n{}",
         found.join("\n")
     );
+}
+
+#[test]
+fn no_text_of_a_node_shows_an_option_in_the_console_except_in_a_whole_command() {
+    let mut found = texts(SERVER);
+    found.retain(|(path, text)| {
+        let is_exempt = is_in(path, NEVER_SHOWN)
+            || is_solution(text)
+            || EXEMPT.iter().any(|it| text.contains(it));
+        let shown = without_options(text);
+        let outside_commands = shown.split('`').step_by(2);
+        let mut words = outside_commands.flat_map(|it| it.split([' ', '(']));
+        !is_exempt && is_sentence(text) && words.any(is_flag)
+    });
+    assert!(found.is_empty(), "write (--OPTION in `kvctl`): {found:#?}");
 }
 
 #[test]
@@ -90,9 +105,12 @@ fn is_in(path: &str, beginnings: &[&str]) -> bool {
 fn is_for_operators(text: &str) -> bool {
     let is_part_of_word = |it: char| it.is_alphanumeric() || "-_/.{}".contains(it);
     let mut words = text.split(|it| !is_part_of_word(it));
-    let is_sentence = text.trim().matches(' ').count() > 1;
-    is_sentence
+    is_sentence(text)
         && words.any(|word| is_flag(word) || WORDS.contains(&word.trim_end_matches(['s', '.'])))
+}
+
+fn is_sentence(text: &str) -> bool {
+    text.trim().matches(' ').count() > 1
 }
 
 fn is_flag(word: &str) -> bool {

@@ -242,17 +242,16 @@ impl ChangesClient {
         Ok(found.and_then(|found| StoredChange::of(&found.entry)))
     }
 
-    /// Why [`Self::approve`] would be refused, unless the caller's rights are the cause. Changes nothing. Nodes before 0.4.0
-    /// find nothing. For `kvctl`.
+    /// Whether [`Self::approve`] would be refused. Changes nothing. Nodes before 0.4.0 find no cause. For `kvctl`.
     #[doc(hidden)]
-    pub async fn preview(&self, proposed: &StoredChange) -> Result<Vec<String>, ReadError> {
+    pub async fn preview(&self, proposed: &StoredChange) -> Result<v1::CheckResponse, ReadError> {
         let request = v1::CheckRequest {
             proposal: proposed.key.to_bytes(),
             ..v1::CheckRequest::default()
         };
         let rpc = async |attempt: Attempt, request| attempt.kv().check(request).await;
         let response = self.client.send(self.client.read_call(), &request, rpc);
-        Ok(response.await?.message.problems)
+        Ok(response.await?.message)
     }
 
     /// Applies a proposal of someone else, exactly as it was read. Fails if one of its keys has changed since it was

@@ -198,7 +198,7 @@ fn judge(objections: &[Objection], write: &Write) -> Result<String, Status> {
         more => format!("; and {more} more"),
     };
     Err(Reason::Schema.status(format!(
-        "{}{more}; correct the values (or write them anyway with `kvctl` and --force)",
+        "{}{more}; correct the values (or add --force in `kvctl` to write them anyway)",
         shown.join("; ")
     )))
 }
@@ -233,7 +233,7 @@ pub(super) fn objections(context: &NodeContext, write: &Write) -> Result<Vec<Str
             .map(|failure| Status::from(failure).message().to_owned());
         let objections = review.objections(context).into_iter();
         let objections =
-            objections.map(|it| format!("{} (`kvctl` with --force writes it anyway)", it.message));
+            objections.map(|it| format!("{} (--force in `kvctl` writes it anyway)", it.message));
         Ok(broken.into_iter().chain(objections).collect())
     })
 }

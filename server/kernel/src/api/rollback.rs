@@ -200,8 +200,8 @@ fn check_no_login(state: &State, key: &[u8]) -> Result<(), Status> {
         return Ok(());
     };
     Err(Reason::NotPossible.status(format!(
-        "{secret} is rotated, so its earlier logins no longer work; nothing was changed; use `kvctl secret rotate`, with --cancel \
-         while a rotation runs"
+        "{secret} is rotated, so its earlier logins no longer work; nothing was changed; use `kvctl secret rotate` (while a \
+         rotation runs, add --cancel in `kvctl`)"
     )))
 }
 

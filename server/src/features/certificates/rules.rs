@@ -73,7 +73,7 @@ pub(crate) fn review(review: &mut Review<'_>) -> Result<(), Failure> {
         }
         return Err(invalid(format!(
             "this would break the certificate {name}: {why}; nothing was changed, use `kvctl certificate`, or roll back \
-             all of {} with --prefix",
+             all of {} (--prefix in `kvctl`)",
             name.prefix()
         ))
         .into());

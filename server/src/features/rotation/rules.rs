@@ -159,8 +159,8 @@ fn check_proposal(review: &Review<'_>, key: &Key) -> Result<(), Violation> {
 
 fn check_idle(rotation: &Rotation) -> Result<(), Violation> {
     require(rotation.run.is_none(), || {
-        "its password is being rotated; run `kvctl secret rotate` again to finish that, with --cancel to go back, or with --now \
-         after a leak"
+        "its password is being rotated; run `kvctl secret rotate` again to finish that (--cancel in `kvctl` goes back, \
+         and --now is for a leak)"
             .to_owned()
     })
 }

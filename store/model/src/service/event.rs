@@ -283,7 +283,7 @@ impl Service {
         let keeps_edits = is_forced && can_stand_in;
         if let Some(obstacle) = self.obstacle(to).filter(|_| !keeps_edits) {
             let advice = if can_stand_in {
-                " (`kvctl` with --force tries the files that it has)"
+                " (--force in `kvctl` tries the files that it has)"
             } else {
                 ""
             };

@@ -54,7 +54,7 @@ async fn a_preview_agrees_with_the_approval_of_someone_who_is_no_administrator()
         for event in &events {
             event.happen(&admin, &folder, &found).await;
         }
-        let problems = bob.changes().preview(&found).await.unwrap();
+        let problems = bob.changes().preview(&found).await.unwrap().problems;
         let afterwards = bob.changes().get(&found.key).await.unwrap();
         assert_eq!(afterwards.as_ref(), Some(&found), "{events:?}");
         match bob.changes().approve(&found).await {
@@ -82,7 +82,8 @@ async fn a_preview_needs_only_the_right_to_read_the_proposal() {
     )
     .await;
     for client in [&ann, &reader.client().await] {
-        assert_eq!(client.changes().preview(&found).await.unwrap(), [""; 0]);
+        let preview = client.changes().preview(&found).await.unwrap();
+        assert!(preview.problems.is_empty(), "{preview:?}");
     }
     let records = admin.ok("audit report").await;
     assert!(!records.contains("denied"), "{records}");
@@ -100,6 +101,38 @@ async fn a_preview_needs_only_the_right_to_read_the_proposal() {
         matches!(refused, Err(ReadError::Denied { .. })),
         "{refused:?}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_preview_agrees_with_the_approval_for_all_rights_to_write_and_delete() {
+    let (cluster, admin) = start(1).await;
+    let admin = admin.client().await;
+    let ann = User::with(&cluster, "ann", EDITOR).await.client().await;
+    let rights = [
+        ("read:app/", false, false),
+        ("write:app/", true, false),
+        ("delete:app/", false, true),
+        ("write,delete:app/", true, true),
+        ("write:approvals/app/", true, true),
+    ];
+    for (number, (rule, may_write, may_delete)) in rights.into_iter().enumerate() {
+        let rules = format!("--allow read:changes/app/ --allow {rule}");
+        let approver = User::with(&cluster, &format!("user{number}"), &rules).await;
+        let changes = approver.client().await.changes();
+        for (value, is_allowed) in [(Some(Value::Integer(2)), may_write), (None, may_delete)] {
+            let key = Key::new("app/limit").unwrap();
+            admin.put(key.clone(), 1).await.unwrap();
+            let proposed = ann.changes().propose("app/", vec![(key, value)], "").await;
+            let found = changes.get(&proposed.unwrap()).await.unwrap().unwrap();
+            let preview = changes.preview(&found).await.unwrap();
+            let approved = changes.approve(&found).await;
+            assert_eq!(
+                (!preview.is_denied, approved.is_ok()),
+                (is_allowed, is_allowed),
+                "{rule}: {approved:?}"
+            );
+        }
+    }
 }
 
 async fn propose(author: &Client, folder: &str) -> StoredChange {

@@ -41,7 +41,7 @@ pub(super) const METHODS: &[Method] = &[
     Method::new("holdfast.v1.Kv/Rollback", keys(&[Write]))
         .writes()
         .described(acts::KV_ROLLBACK),
-    Method::new(action::APPROVE, keys(&[Write]))
+    Method::new(action::APPROVE, keys(&[Write, Delete]))
         .writes()
         .described(acts::KV_APPROVE),
     Method::new("holdfast.v1.Kv/Check", keys(&[Read, List, Write, Delete])),

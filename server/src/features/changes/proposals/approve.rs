@@ -32,13 +32,13 @@ pub(crate) async fn approve(
     approved.map_err(|refusal| context.audit.note_failure(act, refusal))
 }
 
-/// `Kv.Check` for a proposal: why the caller's approval would be refused, unless her rights are the cause.
+/// `Kv.Check` for a proposal: why the caller's approval would be refused. A missing right is an answer, so the audit log gets no denial.
 pub(crate) async fn preview(
     context: &Arc<NodeContext>,
     key: &[u8],
     caller: &Caller,
     deadline: Instant,
-) -> Result<Option<String>, Status> {
+) -> Result<v1::CheckResponse, Status> {
     let key = Key::new(key).map_err(invalid)?;
     let state = context.confirmed_state(deadline).await?;
     caller.permit(&state).read(&KeyRange::single(&key))?;
@@ -53,11 +53,17 @@ pub(crate) async fn preview(
         context.admit(&approval.write, deadline).await?;
         approval.rehearse(context, &state).await
     };
+    let mut response = v1::CheckResponse {
+        header: context.header(state.revision()),
+        ..v1::CheckResponse::default()
+    };
     match rehearsal.await {
-        Ok(()) | Err(Failure::Denied(_)) => Ok(None),
-        Err(Failure::Other(status)) if status.code() == Code::Unavailable => Err(status),
-        Err(refusal) => Ok(Some(Status::from(refusal).message().to_owned())),
+        Ok(()) => {}
+        Err(Failure::Denied(_)) => response.is_denied = true,
+        Err(Failure::Other(status)) if status.code() == Code::Unavailable => return Err(status),
+        Err(refusal) => response.problems = vec![Status::from(refusal).message().to_owned()],
     }
+    Ok(response)
 }
 
 async fn check_and_apply(

@@ -43,12 +43,11 @@ pub(in crate::console::pages) async fn show(console: &Console, request: &Request
     let found = find(console, request).await?;
     let change = &found.change;
     let is_open = change.state == ChangeState::Proposed;
-    let (mut may_read, mut may_approve) = (true, is_open);
+    let mut may_read = true;
     let mut differences = Vec::new();
     for proposed in &change.keys {
         let key =
             Key::new(&proposed.key).map_err(|error| CommandError::failed(error.to_string()))?;
-        may_approve = may_approve && is_approver(console, &key, proposed.value.is_none()).await?;
         if !console.may(Capability::Read, &key).await? {
             may_read = false;
             continue;
@@ -60,10 +59,10 @@ pub(in crate::console::pages) async fn show(console: &Console, request: &Request
     }
     let may_reject = is_open && console.may(Capability::Write, &found.key).await?;
     let output = Output::collecting();
-    let mut rollout = 0;
+    let (mut may_approve, mut rollout) = (false, 0);
     if is_open && may_read {
         let outlook = schemas::warn_about_proposal(&output, &console.client, &found).await;
-        may_approve = may_approve && !outlook.is_refused;
+        may_approve = !outlook.is_refused;
         rollout = outlook.rollout;
     }
     let is_own = console.operator.lock().identity == found.author;
@@ -76,7 +75,7 @@ pub(in crate::console::pages) async fn show(console: &Console, request: &Request
         @if !may_read { (Tone::Neutral.message(NOT_READABLE)) }
         @if is_open && is_own {
             (Tone::Neutral.message("This is your own proposal, so another person has to approve it."))
-        } @else if may_approve && may_read {
+        } @else if may_approve {
             form.actions method="post" action=(action("changes-approve")) data-keep {
                 (shown::field(found.revision))
                 (shown::rollout_field(rollout))
@@ -126,22 +125,6 @@ pub(in crate::console::pages) async fn reject(console: &Console, request: &Reque
         .reject(&found, request.text("reason"))
         .await?;
     Ok(done(&found, "Rejected.".to_owned()))
-}
-
-/// Whether the operator may approve the change of one key. The servers answer that for the key `approvals/KEY`, but
-/// only for writes.
-async fn is_approver(
-    console: &Console,
-    key: &Key,
-    is_deletion: bool,
-) -> Result<bool, CommandError> {
-    if is_deletion && console.may(Capability::Delete, key).await? {
-        return Ok(true);
-    }
-    let approval = Key::new([b"approvals/", key.as_bytes()].concat());
-    console
-        .may(Capability::Write, approval.as_ref().unwrap_or(key))
-        .await
 }
 
 fn done(found: &StoredChange, message: String) -> Reply {

@@ -104,7 +104,7 @@ pub(in crate::console::pages) async fn dry_run(console: &Console, request: &Requ
     let has_work = !plan.changes().is_empty() || !plan.refusals().is_empty();
     let content = html! {
         h2 { "Dry run" }
-        @if let Some(root) = &root {
+        @if let Some(root) = root.filter(|root| !root.is_empty()) {
             (Tone::Neutral.message(format!("{prefix} stands for {root}.")))
         }
         @if let Some(dialect) = dialect {
