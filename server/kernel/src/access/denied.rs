@@ -59,11 +59,13 @@ impl Denied {
 
     /// Creates the error for a method that the caller has no right to use on any key.
     pub(super) fn anywhere(author: &str, capabilities: &[&str]) -> Self {
-        // The request has not been read. A rule for every key would be easy to paste, and grant too much.
-        let rule = format!(
-            "{}:PREFIX/",
-            capabilities.last().copied().unwrap_or_default()
-        );
+        // The request has not been read. A rule for every key would be easy to paste, and grant too much. So would the right to
+        // delete, where most requests only write.
+        let advised = match capabilities {
+            [.., "write", "delete"] => "write",
+            _ => capabilities.last().copied().unwrap_or_default(),
+        };
+        let rule = format!("{advised}:PREFIX/");
         Self::new(
             b"",
             format!(

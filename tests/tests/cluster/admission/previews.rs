@@ -88,8 +88,11 @@ async fn a_preview_needs_only_the_right_to_read_the_proposal() {
     let records = admin.ok("audit report").await;
     assert!(!records.contains("denied"), "{records}");
 
-    admin.ok("grant remove ann ann").await;
     let name = found.key.to_string().replacen("changes/", "", 1);
+    let approve = format!("change approve {name}");
+    reader.refused(&approve, "--allow 'write:").await;
+
+    admin.ok("grant remove ann ann").await;
     let shown = reader.run(&format!("change show {name}")).await;
     assert!(
         shown.stderr.contains("client/ann may not propose"),
