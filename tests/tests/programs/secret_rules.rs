@@ -9,7 +9,7 @@ mod plaintext;
 
 use std::{fs, os::unix::net::UnixStream, path::PathBuf, time::Duration};
 
-use holdfast_client::{Client, Entry, Key, Value};
+use holdfast_client::{Client, Entry, HistoryOptions, Key, Value};
 use holdfast_tests::{
     harness::{Agent, Cluster, ClusterOptions, http, ports, wait},
     operator::Operator,
@@ -117,7 +117,23 @@ impl Site {
     }
 
     async fn stored(&self, key: &Key) -> Stored {
-        match self.entry(key).await.and_then(|entry| entry.value) {
+        let value = self.entry(key).await.and_then(|entry| entry.value);
+        self.contents(key, value).await
+    }
+
+    /// The latest value of a key, even if it has been deleted since.
+    async fn last_stored(&self, key: &Key) -> Stored {
+        let options = HistoryOptions {
+            values: true,
+            ..HistoryOptions::default()
+        };
+        let history = self.client.history(key.clone(), options).await.unwrap();
+        let value = history.versions.into_iter().find_map(|it| it.entry.value);
+        self.contents(key, value).await
+    }
+
+    async fn contents(&self, key: &Key, value: Option<Value>) -> Stored {
+        match value {
             None => Stored::Nothing,
             Some(Value::Sealed(_)) => {
                 let revealed = self.client.secrets().reveal(key.clone()).await.unwrap();

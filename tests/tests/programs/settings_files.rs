@@ -101,7 +101,7 @@ async fn a_registry_file_with_a_part_of_the_parameters_changes_only_these() {
     let refused = import(&cluster, "reset.reg", &reset, &[]).await;
     refused.fails(
         2,
-        &["--root 'HKEY_USERS\\App\\Jit'", "nothing was imported"],
+        &["--root", "'HKEY_USERS\\App\\Jit'", "nothing was imported"],
     );
     let part = file("[HKEY_USERS\\App\\Jit]\r\n\"D\"=\"2\"\r\n");
     let dry = import(&cluster, "part.reg", &part, &["--dry-run"]).await;
@@ -111,7 +111,7 @@ async fn a_registry_file_with_a_part_of_the_parameters_changes_only_these() {
     );
     let changed = file("[HKEY_USERS\\App\\jit]\r\n\"b\"=\"3\"\r\n");
     let unclear = import(&cluster, "changed.reg", &changed, &["--sync", "--yes"]).await;
-    unclear.fails(2, &["exist in f/jit/", "--root 'HKEY_USERS\\App'"]);
+    unclear.fails(2, &["exist in f/jit/", "--root", "'HKEY_USERS\\App'"]);
     let root = ["--root", "HKEY_USERS\\App"];
     import(&cluster, "reset.reg", &reset, &root).await.success();
     let keys = async || {

@@ -168,7 +168,11 @@ impl Cell {
         let key = self.write.written_key(&self.target.key);
         let before = site.stored(&key).await;
         let reply = self.write.run(site, &self.target).await;
-        let after = site.stored(&key).await;
+        let after = match self.write {
+            // No service reports here, so the leader soon reverts the rollout and deletes its values.
+            PlainWrite::Rollout | PlainWrite::UncheckedRollout => site.last_stored(&key).await,
+            _ => site.stored(&key).await,
+        };
         let outcome = match (&reply, &after) {
             (Ok(()), Stored::Plain(value)) if value == VALUE => Some(Plain),
             (Ok(()), Stored::Secret(value)) if value == VALUE => Some(Encrypted),
