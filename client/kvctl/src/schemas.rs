@@ -2,7 +2,7 @@
 
 use holdfast_client::{
     Client, ConfigSchema, Entry, FieldDescription, Key, KeyRange, Operation, RangeOptions,
-    SchemaChecker, StoredChange, Transaction, Value, ValueKind, limits,
+    SchemaChecker, Transaction, Value, ValueKind, limits,
 };
 use holdfast_model::layer::split_layer;
 use serde_json::{Value as Json, json};
@@ -155,61 +155,6 @@ pub(crate) async fn warn_about_refused<'a>(
         }
     }
     is_refused
-}
-
-/// What an approval would meet.
-pub(crate) struct ApprovalOutlook {
-    /// Whether it is known to fail.
-    pub(crate) is_refused: bool,
-    /// The result of [`crate::remarks::warn_before`].
-    pub(crate) rollout: u64,
-}
-
-/// Like [`warn_about_refused`], for the keys of a proposal. Also names those that have changed since. Readers get these
-/// warnings too. If there is none, a node rehearses the caller's approval.
-pub(crate) async fn warn_about_proposal(
-    output: &Output,
-    client: &Client,
-    found: &StoredChange,
-) -> ApprovalOutlook {
-    let change = &found.change;
-    let mut has_changed = false;
-    for proposed in &change.keys {
-        if let Ok(present) = client.get(proposed.key.as_str()).await
-            && present.map_or(0, |found| found.entry.modified.get()) != proposed.replaces
-        {
-            output.warn(format_args!(
-                "{} has changed since it was proposed, so the proposal cannot be approved",
-                proposed.key
-            ));
-            has_changed = true;
-        }
-    }
-    let keys = change.keys.iter();
-    let keys: Vec<_> = keys
-        .filter_map(|proposed| Some((Key::new(&proposed.key).ok()?, &proposed.value)))
-        .collect();
-    let rollout = crate::remarks::warn_before(
-        output,
-        client,
-        Vec::from_iter(keys.iter().map(|(key, _)| key)),
-    )
-    .await;
-    let values = keys.iter().map(|(key, value)| (key, value.as_ref()));
-    let breaks_rules = warn_about_refused(output, client, values).await;
-    ApprovalOutlook {
-        is_refused: has_changed || breaks_rules || warn_about_approval(output, client, found).await,
-        rollout,
-    }
-}
-
-/// Returns whether a node would refuse it. Many who look at a proposal may not approve it, so that is worth no warning.
-async fn warn_about_approval(output: &Output, client: &Client, found: &StoredChange) -> bool {
-    let preview = client.changes().preview(found).await.unwrap_or_default();
-    for problem in &preview.problems {
-        output.warn(format_args!("an approval would be refused: {problem}"));
-    }
-    preview.is_denied || !preview.problems.is_empty()
 }
 
 impl Expectation<'_> {

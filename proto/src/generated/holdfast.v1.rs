@@ -897,6 +897,23 @@ pub struct ApprovedRollout {
     #[prost(uint64, tag = "3")]
     pub wait_ms: u64,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PreviewApprovalRequest {
+    /// of the proposal
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PreviewApprovalResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<Header>,
+    /// the caller may not approve it, so the node has looked no further
+    #[prost(bool, tag = "2")]
+    pub is_denied: bool,
+    /// why it would be refused otherwise; empty if it would not
+    #[prost(string, tag = "3")]
+    pub problem: ::prost::alloc::string::String,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CheckRequest {
     #[prost(message, optional, tag = "1")]
@@ -913,10 +930,6 @@ pub struct CheckRequest {
     /// Someone else will write `batches`, so the caller needs only the right to read their keys.
     #[prost(bool, tag = "5")]
     pub as_reader: bool,
-    /// Instead of `transaction`: the key of an open proposal, which the caller may read. The problems are those that the
-    /// caller's approval would meet.
-    #[prost(bytes = "bytes", tag = "6")]
-    pub proposal: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CheckResponse {
@@ -925,9 +938,6 @@ pub struct CheckResponse {
     /// why it would be refused
     #[prost(string, repeated, tag = "2")]
     pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// the caller may not approve the proposal, so it can have further problems
-    #[prost(bool, tag = "3")]
-    pub is_denied: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ApproveResponse {
@@ -1289,6 +1299,31 @@ pub mod kv_client {
             req.extensions_mut().insert(GrpcMethod::new("holdfast.v1.Kv", "Approve"));
             self.inner.unary(req, path, codec).await
         }
+        /// Tells whether the caller's approval would be refused, and changes nothing. Requires `read` on the proposal.
+        pub async fn preview_approval(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PreviewApprovalRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PreviewApprovalResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Kv/PreviewApproval",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Kv", "PreviewApproval"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Checks a transaction against the rules of records and the schemas without applying it. Requires `read` on its keys.
         pub async fn check(
             &mut self,
@@ -1431,6 +1466,14 @@ pub mod kv_server {
             &self,
             request: tonic::Request<super::ApproveRequest>,
         ) -> std::result::Result<tonic::Response<super::ApproveResponse>, tonic::Status>;
+        /// Tells whether the caller's approval would be refused, and changes nothing. Requires `read` on the proposal.
+        async fn preview_approval(
+            &self,
+            request: tonic::Request<super::PreviewApprovalRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PreviewApprovalResponse>,
+            tonic::Status,
+        >;
         /// Checks a transaction against the rules of records and the schemas without applying it. Requires `read` on its keys.
         async fn check(
             &self,
@@ -1941,6 +1984,51 @@ pub mod kv_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ApproveSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.Kv/PreviewApproval" => {
+                    #[allow(non_camel_case_types)]
+                    struct PreviewApprovalSvc<T: Kv>(pub Arc<T>);
+                    impl<
+                        T: Kv,
+                    > tonic::server::UnaryService<super::PreviewApprovalRequest>
+                    for PreviewApprovalSvc<T> {
+                        type Response = super::PreviewApprovalResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PreviewApprovalRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Kv>::preview_approval(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PreviewApprovalSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

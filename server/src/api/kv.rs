@@ -228,15 +228,20 @@ impl Kv for KvService {
         Ok(Response::new(response))
     }
 
+    async fn preview_approval(
+        &self,
+        request: Request<v1::PreviewApprovalRequest>,
+    ) -> Result<Response<v1::PreviewApprovalResponse>, Status> {
+        let (request, caller, deadline) = unpack(request);
+        let response = proposals::preview(&self.context, &request.key, &caller, deadline).await?;
+        Ok(Response::new(response))
+    }
+
     async fn check(
         &self,
         request: Request<v1::CheckRequest>,
     ) -> Result<Response<v1::CheckResponse>, Status> {
         let (request, caller, deadline) = unpack(request);
-        if !request.proposal.is_empty() {
-            let preview = proposals::preview(&self.context, &request.proposal, &caller, deadline);
-            return preview.await.map(Response::new);
-        }
         if !request.batches.is_empty() {
             let rehearsal = if request.as_reader {
                 Rehearsal::AsReader
@@ -270,7 +275,6 @@ impl Kv for KvService {
         Ok(Response::new(v1::CheckResponse {
             header: self.context.header_with(revision, remarks.await?),
             problems,
-            is_denied: false,
         }))
     }
 

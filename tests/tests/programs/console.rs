@@ -84,8 +84,11 @@ impl Console {
 
 impl Subject {
     async fn start(nodes: usize) -> Self {
+        Self::of(Cluster::of(nodes).await.unwrap()).await
+    }
+
+    async fn of(cluster: Cluster) -> Self {
         let browser = Browser::start();
-        let cluster = Cluster::of(nodes).await.unwrap();
         let client = cluster.client_waiting(TIMEOUT).await.unwrap();
         let console = Console::start(&cluster.context_file());
         browser.open(&format!("file://{}", console.sign_in_file().display()));

@@ -242,14 +242,16 @@ impl ChangesClient {
         Ok(found.and_then(|found| StoredChange::of(&found.entry)))
     }
 
-    /// Whether [`Self::approve`] would be refused. Changes nothing. Nodes before 0.4.0 find no cause. For `kvctl`.
+    /// Whether [`Self::approve`] would be refused. Changes nothing. For `kvctl`.
     #[doc(hidden)]
-    pub async fn preview(&self, proposed: &StoredChange) -> Result<v1::CheckResponse, ReadError> {
-        let request = v1::CheckRequest {
-            proposal: proposed.key.to_bytes(),
-            ..v1::CheckRequest::default()
+    pub async fn preview(
+        &self,
+        proposed: &StoredChange,
+    ) -> Result<v1::PreviewApprovalResponse, ReadError> {
+        let request = v1::PreviewApprovalRequest {
+            key: proposed.key.to_bytes(),
         };
-        let rpc = async |attempt: Attempt, request| attempt.kv().check(request).await;
+        let rpc = async |attempt: Attempt, request| attempt.kv().preview_approval(request).await;
         let response = self.client.send(self.client.read_call(), &request, rpc);
         Ok(response.await?.message)
     }

@@ -35,6 +35,7 @@ impl_has_header!(
     RevisionAtResponse,
     RollbackResponse,
     ApproveResponse,
+    PreviewApprovalResponse,
     CheckResponse,
     CompactResponse,
     SetRetentionResponse,

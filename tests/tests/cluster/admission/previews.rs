@@ -54,14 +54,14 @@ async fn a_preview_agrees_with_the_approval_of_someone_who_is_no_administrator()
         for event in &events {
             event.happen(&admin, &folder, &found).await;
         }
-        let problems = bob.changes().preview(&found).await.unwrap().problems;
+        let problem = bob.changes().preview(&found).await.unwrap().problem;
         let afterwards = bob.changes().get(&found.key).await.unwrap();
         assert_eq!(afterwards.as_ref(), Some(&found), "{events:?}");
         match bob.changes().approve(&found).await {
-            Ok(_) => assert!(problems.is_empty(), "{events:?}: {problems:?}"),
+            Ok(_) => assert!(problem.is_empty(), "{events:?}: {problem}"),
             Err(refusal) => assert!(
-                matches!(&problems[..], [problem] if refusal.to_string().contains(problem)),
-                "{events:?}: {problems:?}, but {refusal}"
+                !problem.is_empty() && refusal.to_string().contains(&problem),
+                "{events:?}: {problem:?}, but {refusal}"
             ),
         }
         Event::AuthorRegainsRole
@@ -83,7 +83,7 @@ async fn a_preview_needs_only_the_right_to_read_the_proposal() {
     .await;
     for client in [&ann, &reader.client().await] {
         let preview = client.changes().preview(&found).await.unwrap();
-        assert!(preview.problems.is_empty(), "{preview:?}");
+        assert!(preview.problem.is_empty(), "{preview:?}");
     }
     let records = admin.ok("audit report").await;
     assert!(!records.contains("denied"), "{records}");

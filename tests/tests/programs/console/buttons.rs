@@ -1,7 +1,11 @@
 //! A button acts on the state that its page has shown, once.
 
 use holdfast_client::Key;
-use holdfast_tests::operator::Operator;
+use holdfast_tests::{
+    harness::{Cluster, ClusterOptions},
+    operator::Operator,
+    releases::Release,
+};
 
 use super::{
     Subject, TIMEOUT,
@@ -169,6 +173,31 @@ async fn approve_is_offered_only_while_it_can_succeed() {
     let _service = config.schema("shop", "1").open().await.unwrap();
     is_withdrawn("this would be refused");
     assert!(!browser.contains("--force"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: builds earlier releases"]
+async fn approve_is_not_offered_until_a_node_says_that_it_would_succeed() {
+    let options = ClusterOptions {
+        program: Some(Release::previous().program("kvd")),
+        ..ClusterOptions::default()
+    };
+    let mut subject = Subject::of(Cluster::start_with(options).await.unwrap()).await;
+    let admin = Operator::of(&subject.cluster);
+    let ann = admin.create("identity issue ann --role operator").await;
+    let first = ann.ok("change propose shop/limit 5").await;
+    let second = ann.ok("change propose shop/timeout 45").await;
+    let browser = &subject.browser;
+    browser.open(&format!("changes-proposal?key=changes/{}", second.trim()));
+    browser.expect(".warning", "update every node first");
+    assert_eq!(browser.count("[action^=changes-approve]"), 0);
+    assert_eq!(browser.count("[action^=changes-reject]"), 1);
+    admin.ok(&format!("change approve {}", first.trim())).await;
+
+    subject.cluster.upgrade_together().unwrap();
+    browser.expect("main button", "Approve");
+    browser.follow("Approve");
+    browser.expect("main", "Applied at");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

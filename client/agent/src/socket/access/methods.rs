@@ -89,6 +89,7 @@ pub(super) const METHODS: &[Method] = &[
     row("Kv/RevisionAt", Route::Read, keys(authorize::revision_at)),
     row("Kv/Rollback", Route::Write, keys(authorize::rollback)),
     row("Kv/Approve", Route::Write, APPROVALS),
+    row("Kv/PreviewApproval", Route::Read, APPROVALS),
     row("Kv/Check", Route::Read, operators("previews of changes")),
     row("Kv/Compact", Route::Write, RETENTION),
     row("Kv/SetRetention", Route::Write, RETENTION),

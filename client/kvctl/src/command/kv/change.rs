@@ -1,5 +1,6 @@
 //! `change`: changes that need the approval of a second person.
 
+pub(crate) mod outlook;
 mod propose;
 pub(crate) mod show;
 

@@ -177,6 +177,13 @@ impl v1::kv_server::Kv for Context {
         not_simulated()
     }
 
+    async fn preview_approval(
+        &self,
+        _: Request<v1::PreviewApprovalRequest>,
+    ) -> Result<Response<v1::PreviewApprovalResponse>, Status> {
+        not_simulated()
+    }
+
     async fn check(
         &self,
         _: Request<v1::CheckRequest>,

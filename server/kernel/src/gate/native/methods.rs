@@ -44,6 +44,7 @@ pub(super) const METHODS: &[Method] = &[
     Method::new(action::APPROVE, keys(&[Write, Delete]))
         .writes()
         .described(acts::KV_APPROVE),
+    Method::new("holdfast.v1.Kv/PreviewApproval", keys(&[Read])),
     Method::new("holdfast.v1.Kv/Check", keys(&[Read, List, Write, Delete])),
     Method::new("holdfast.v1.Kv/Compact", cluster(AdminHistory)).admin(acts::KV_COMPACT),
     Method::new("holdfast.v1.Kv/SetRetention", cluster(AdminHistory)).admin(acts::KV_SET_RETENTION),

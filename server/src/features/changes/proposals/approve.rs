@@ -32,13 +32,13 @@ pub(crate) async fn approve(
     approved.map_err(|refusal| context.audit.note_failure(act, refusal))
 }
 
-/// `Kv.Check` for a proposal: why the caller's approval would be refused. A missing right is an answer, so the audit log gets no denial.
+/// `Kv.PreviewApproval`. A missing right is an answer, so the audit log gets no denial.
 pub(crate) async fn preview(
     context: &Arc<NodeContext>,
     key: &[u8],
     caller: &Caller,
     deadline: Instant,
-) -> Result<v1::CheckResponse, Status> {
+) -> Result<v1::PreviewApprovalResponse, Status> {
     let key = Key::new(key).map_err(invalid)?;
     let state = context.confirmed_state(deadline).await?;
     caller.permit(&state).read(&KeyRange::single(&key))?;
@@ -53,15 +53,15 @@ pub(crate) async fn preview(
         context.admit(&approval.write, deadline).await?;
         approval.rehearse(context, &state).await
     };
-    let mut response = v1::CheckResponse {
+    let mut response = v1::PreviewApprovalResponse {
         header: context.header(state.revision()),
-        ..v1::CheckResponse::default()
+        ..v1::PreviewApprovalResponse::default()
     };
     match rehearsal.await {
         Ok(()) => {}
         Err(Failure::Denied(_)) => response.is_denied = true,
         Err(Failure::Other(status)) if status.code() == Code::Unavailable => return Err(status),
-        Err(refusal) => response.problems = vec![Status::from(refusal).message().to_owned()],
+        Err(refusal) => response.problem = Status::from(refusal).message().to_owned(),
     }
     Ok(response)
 }

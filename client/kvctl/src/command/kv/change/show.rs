@@ -7,7 +7,7 @@ use holdfast_client::{
 use holdfast_model::proposal::secret_key;
 use serde_json::{Value as Json, json};
 
-use super::name;
+use super::{name, outlook::warn_about_proposal};
 use crate::{
     command::kv::diff::{self, Reveal},
     convert::{
@@ -17,7 +17,6 @@ use crate::{
         view::ValueView,
     },
     error::CommandError,
-    schemas,
     session::Session,
 };
 
@@ -80,7 +79,7 @@ pub(super) async fn show(
     reveal: &Reveal,
 ) -> Result<(), CommandError> {
     if found.change.state == ChangeState::Proposed {
-        schemas::warn_about_proposal(&session.output, client, &found).await;
+        warn_about_proposal(&session.output, client, &found).await;
     }
     // The decision has deleted the secrets.
     let open_at = found.revision.get() - u64::from(found.change.state != ChangeState::Proposed);

@@ -8,6 +8,7 @@ use super::{NOT_READABLE, reveal_link};
 use crate::{
     command::kv::change::{
         self,
+        outlook::warn_about_proposal,
         show::{authors, replaced},
     },
     console::{
@@ -23,7 +24,6 @@ use crate::{
     },
     error::CommandError,
     output::Output,
-    schemas,
 };
 
 pub(super) fn row(found: &StoredChange) -> Markup {
@@ -59,10 +59,10 @@ pub(in crate::console::pages) async fn show(console: &Console, request: &Request
     }
     let may_reject = is_open && console.may(Capability::Write, &found.key).await?;
     let output = Output::collecting();
-    let (mut may_approve, mut rollout) = (false, 0);
+    let (mut would_succeed, mut rollout) = (Ok(false), 0);
     if is_open && may_read {
-        let outlook = schemas::warn_about_proposal(&output, &console.client, &found).await;
-        may_approve = !outlook.is_refused;
+        let outlook = warn_about_proposal(&output, &console.client, &found).await;
+        would_succeed = outlook.would_succeed;
         rollout = outlook.rollout;
     }
     let is_own = console.operator.lock().identity == found.author;
@@ -75,7 +75,9 @@ pub(in crate::console::pages) async fn show(console: &Console, request: &Request
         @if !may_read { (Tone::Neutral.message(NOT_READABLE)) }
         @if is_open && is_own {
             (Tone::Neutral.message("This is your own proposal, so another person has to approve it."))
-        } @else if may_approve {
+        } @else if let Err(error) = &would_succeed {
+            (Tone::Warning.message(format!("Approve is not offered, because no node has said that it would succeed: {error}")))
+        } @else if let Ok(true) = would_succeed {
             form.actions method="post" action=(action("changes-approve")) data-keep {
                 (shown::field(found.revision))
                 (shown::rollout_field(rollout))
