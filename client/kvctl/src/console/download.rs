@@ -4,13 +4,13 @@ use axum::{
     body::Body,
     response::{IntoResponse as _, Response},
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::request::Request;
 use crate::{error::CommandError, report::ReportFormat};
 
 /// They belong in the form of the filter, so that a download has what was typed.
-pub(super) fn buttons(page: &str) -> Markup {
+pub(super) fn buttons(page: &str) -> Html {
     html! {
         button formaction=(page) name="format" value="csv" { "Download CSV" }
         button formaction=(page) name="format" value="json" { "Download JSON" }

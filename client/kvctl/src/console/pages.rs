@@ -21,7 +21,7 @@ use axum::{
     response::{IntoResponse as _, Redirect, Response},
 };
 use futures::FutureExt as _;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use self::parameters::{detail, edit, encrypt, history, import, tree};
 use super::{
@@ -37,10 +37,10 @@ enum Reply {
     Page {
         status: StatusCode,
         title: String,
-        content: Markup,
+        content: Html,
     },
     /// The result of an action, shown on another page, so that reloading does not repeat the action.
-    Done(Link, Markup),
+    Done(Link, Html),
     /// An action that continues, and the live page that shows its progress.
     Running(Link, Progress),
     Other(Response),
@@ -49,7 +49,7 @@ enum Reply {
 type Outcome = Result<Reply, CommandError>;
 
 impl Reply {
-    fn page(title: impl Into<String>, content: Markup) -> Self {
+    fn page(title: impl Into<String>, content: Html) -> Self {
         Self::with_status(StatusCode::OK, title, content)
     }
 
@@ -58,7 +58,7 @@ impl Reply {
     }
 
     /// A form above what it has asked for. After a mistake, the form stays above the error.
-    fn below_form(title: &str, form: Markup, answer: Result<Markup, CommandError>) -> Self {
+    fn below_form(title: &str, form: Html, answer: Result<Html, CommandError>) -> Self {
         match answer {
             Ok(answer) => Self::page(title, html! { (form) (answer) }),
             Err(error) => {
@@ -69,7 +69,7 @@ impl Reply {
         }
     }
 
-    fn with_status(status: StatusCode, title: impl Into<String>, content: Markup) -> Self {
+    fn with_status(status: StatusCode, title: impl Into<String>, content: Html) -> Self {
         Self::Page {
             status,
             title: title.into(),

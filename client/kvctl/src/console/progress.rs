@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use parking_lot::Mutex;
 
 use super::view::Tone;
@@ -35,7 +35,7 @@ impl Progress {
         self.0.lock().result = Some(result);
     }
 
-    pub(super) fn show(&self) -> Markup {
+    pub(super) fn show(&self) -> Html {
         let report = self.0.lock();
         let steps = report.steps.join("\n");
         html! {

@@ -9,7 +9,7 @@ use std::{
 };
 
 use holdfast_client::{Client, Entry, KeyRange, RangeOptions, ReadError};
-use maud::Markup;
+use maud::Html;
 
 use super::view::PAGE_ROWS;
 
@@ -24,14 +24,14 @@ pub(super) struct Scan<'a> {
 }
 
 /// What becomes of a key.
-pub(super) enum Visit<Row = Markup> {
+pub(super) enum Visit<Row = Html> {
     Skip,
     Row(Row),
     /// One row for all keys with this prefix. The scan continues after them without reading them.
     Folder(Vec<u8>, Row),
 }
 
-pub(super) struct Scanned<Row = Markup> {
+pub(super) struct Scanned<Row = Html> {
     pub(super) rows: Vec<Row>,
     pub(super) next: Option<Vec<u8>>,
     /// The number of keys from `next` on. It may include keys of the last folder.

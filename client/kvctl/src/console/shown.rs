@@ -6,13 +6,13 @@
 use std::fmt::Display;
 
 use holdfast_client::{Capability, Key};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{request::Request, state::Console};
 use crate::{error::CommandError, output::Output, remarks};
 
 /// The field with the state that a form acts on.
-pub(super) fn field(state: impl Display) -> Markup {
+pub(super) fn field(state: impl Display) -> Html {
     html! { input type="hidden" name=(STATE) value=(state); }
 }
 
@@ -58,7 +58,7 @@ pub(super) async fn warn_of_rollout(console: &Console, output: &Output, written:
 }
 
 /// The field for the result of [`warn_of_rollout`]. A form reverts only a rollout of which its page has warned.
-pub(super) fn rollout_field(revision: u64) -> Markup {
+pub(super) fn rollout_field(revision: u64) -> Html {
     html! { input type="hidden" name=(ROLLOUT) value=(revision); }
 }
 

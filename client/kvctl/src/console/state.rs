@@ -14,7 +14,7 @@ use holdfast_client::{
     Capability, Client, Key, KeyRange,
     formats::{ImportPlan, Wanted},
 };
-use maud::Markup;
+use maud::Html;
 use parking_lot::Mutex;
 
 use super::{
@@ -44,7 +44,7 @@ pub(super) struct Console {
     pub(super) monitor: Mutex<Monitor>,
     pub(super) operator: Mutex<Operator>,
     /// Results of actions, for the page that follows the redirect.
-    pub(super) results: Pending<Markup>,
+    pub(super) results: Pending<Html>,
     /// Actions that have outlasted their requests.
     pub(super) running: Pending<Progress>,
     /// Listing the files of an app is a reveal, and the audit log would record each refresh.

@@ -8,7 +8,7 @@ pub(super) mod layout;
 mod prose;
 
 use holdfast_model::advice::without_options;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 pub(super) use self::prose::prose;
 use super::request::{Link, Request};
@@ -37,21 +37,21 @@ impl Tone {
         }
     }
 
-    pub(super) fn badge(self, text: &str) -> Markup {
+    pub(super) fn badge(self, text: &str) -> Html {
         html! { span class={ "badge " (self.class()) } { (text) } }
     }
 
     /// Sentences of Holdfast, as [`prose`].
-    pub(super) fn message(self, text: impl std::fmt::Display) -> Markup {
+    pub(super) fn message(self, text: impl std::fmt::Display) -> Html {
         self.paragraph(prose(&printable(&text.to_string())))
     }
 
     /// What a user has written, such as a note.
-    pub(super) fn quote(self, text: &str) -> Markup {
+    pub(super) fn quote(self, text: &str) -> Html {
         self.paragraph(html! { (printable(text)) })
     }
 
-    fn paragraph(self, content: Markup) -> Markup {
+    fn paragraph(self, content: Html) -> Html {
         let role = if matches!(self, Self::Bad) {
             "alert"
         } else {
@@ -62,7 +62,7 @@ impl Tone {
 }
 
 /// A table that scrolls sideways on a small screen. The style sheet shows `empty` instead if it has no rows.
-pub(super) fn table(headings: &[&str], empty: &str, rows: Markup) -> Markup {
+pub(super) fn table(headings: &[&str], empty: &str, rows: Html) -> Html {
     html! {
         div.table {
             table {
@@ -75,12 +75,12 @@ pub(super) fn table(headings: &[&str], empty: &str, rows: Markup) -> Markup {
 }
 
 /// Cells with texts that users may have written.
-pub(super) fn cells<const N: usize>(texts: [String; N]) -> Markup {
+pub(super) fn cells<const N: usize>(texts: [String; N]) -> Html {
     html! { @for text in texts { td.wrap { (escape(&text)) } } }
 }
 
 /// The warnings that a command would print.
-pub(super) fn warnings(output: Output) -> Markup {
+pub(super) fn warnings(output: Output) -> Html {
     let warnings = output.into_warnings();
     html! {
         @for warning in warnings.iter().take(PAGE_ROWS) { (Tone::Warning.message(without_options(warning))) }
@@ -89,12 +89,12 @@ pub(super) fn warnings(output: Output) -> Markup {
 }
 
 /// Marks a form in which people type a key, a prefix or a search, so that blanks around them are dropped.
-pub(super) fn typed_mark() -> Markup {
+pub(super) fn typed_mark() -> Html {
     html! { input type="hidden" name="typed" value="yes"; }
 }
 
 /// A labelled text field.
-pub(super) fn field(label: &str, name: &str, value: &str, example: &str) -> Markup {
+pub(super) fn field(label: &str, name: &str, value: &str, example: &str) -> Html {
     html! {
         label { (label) input name=(name) value=(value) placeholder=(example) autocomplete="off" spellcheck="false"; }
     }
@@ -107,7 +107,7 @@ pub(super) fn select(
     none: Option<&str>,
     choices: &[&str],
     chosen: &str,
-) -> Markup {
+) -> Html {
     html! {
         label {
             (label)
@@ -124,7 +124,7 @@ pub(super) fn paged<'a, T>(
     items: &'a [T],
     request: &Request,
     link: Link,
-) -> Result<(&'a [T], Markup), CommandError> {
+) -> Result<(&'a [T], Html), CommandError> {
     let start = request
         .optional::<usize>("offset")?
         .unwrap_or(0)

@@ -2,7 +2,7 @@
 
 use futures::future::try_join_all;
 use holdfast_client::{AccessDecision, AccessGrant, AccessRole, Capability};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{Outcome, Reply};
 use crate::{
@@ -62,7 +62,7 @@ async fn answers(
     console: &Console,
     request: &Request,
     own: AccessDecision,
-) -> Result<Markup, CommandError> {
+) -> Result<Html, CommandError> {
     let access = console.client.access();
     let capability = request.required("capability")?;
     let range = can::range(capability, request.optional::<String>("key")?.as_deref())?;
@@ -115,7 +115,7 @@ pub(super) async fn change_grant(console: &Console, request: &Request) -> Outcom
     Ok(Reply::Done(Link::to("access"), result))
 }
 
-fn question(request: &Request, is_administrator: bool) -> Markup {
+fn question(request: &Request, is_administrator: bool) -> Html {
     let capabilities = Capability::ALL.map(Capability::as_str);
     html! {
         h2 { @if is_administrator { "Who may do this?" } @else { "May I do this?" } }
@@ -127,7 +127,7 @@ fn question(request: &Request, is_administrator: bool) -> Markup {
     }
 }
 
-fn decision(decision: &AccessDecision) -> Markup {
+fn decision(decision: &AccessDecision) -> Html {
     html! {
         tr {
             td { (decision.identity) }
@@ -145,7 +145,7 @@ fn decision(decision: &AccessDecision) -> Markup {
     }
 }
 
-fn grant(grant: &AccessGrant, is_known: bool) -> Markup {
+fn grant(grant: &AccessGrant, is_known: bool) -> Html {
     let action = Link::to("access-grant")
         .with("identity", &grant.identity)
         .with("remove", "yes");
@@ -167,7 +167,7 @@ fn grant(grant: &AccessGrant, is_known: bool) -> Markup {
     }
 }
 
-fn role(role: &AccessRole) -> Markup {
+fn role(role: &AccessRole) -> Html {
     html! {
         tr {
             td { (role.name) @if role.built_in { " " small.faint { "built in" } } }

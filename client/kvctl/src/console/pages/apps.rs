@@ -11,7 +11,7 @@ pub(super) mod rollback;
 use holdfast_app::AppName;
 use holdfast_client::Severity;
 use holdfast_model::condition::{Assessment, Condition};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{Outcome, Reply, overview};
 use crate::{
@@ -73,7 +73,7 @@ fn assessments(console: &Console) -> Assessments {
 }
 
 /// The first page must not hide a problem of the cluster itself.
-fn cluster_state(console: &Console) -> Markup {
+fn cluster_state(console: &Console) -> Html {
     let monitor = console.monitor.lock();
     let mut findings = monitor.health.findings.iter();
     let worst = findings.find(|finding| finding.severity > Severity::Notice);
@@ -87,7 +87,7 @@ fn cluster_state(console: &Console) -> Markup {
 }
 
 /// The condition, its reason and the next step.
-fn summary(assessment: &Assessment) -> Markup {
+fn summary(assessment: &Assessment) -> Html {
     html! {
         div.card.condition {
             p { (badge(assessment.condition)) " " (prose(&escape(&assessment.reason))) }
@@ -96,7 +96,7 @@ fn summary(assessment: &Assessment) -> Markup {
     }
 }
 
-fn badge(condition: Condition) -> Markup {
+fn badge(condition: Condition) -> Html {
     let tone = match condition {
         Condition::Protected => Tone::Good,
         Condition::AtRisk | Condition::Starting | Condition::Unknown => Tone::Warning,

@@ -7,7 +7,7 @@
 
 use futures::future::join_all;
 use holdfast_client::{AuditFrom, AuditRecord, Client, NodeId, ReadError};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{Outcome, Reply};
 use crate::{
@@ -199,7 +199,7 @@ fn is_match(
 pub(super) fn row(
     record: &AuditRecord,
     [node, sequence, at, identity, action, target, result, reason]: [String; 8],
-) -> Markup {
+) -> Html {
     let tone = if result == "denied" {
         Tone::Bad
     } else {

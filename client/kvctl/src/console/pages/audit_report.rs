@@ -2,7 +2,7 @@
 
 use axum::body::Body;
 use holdfast_client::{AuditFilter, AuditRecord};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{
     Outcome, Reply,
@@ -28,7 +28,7 @@ pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
     Ok(page(request, records(console, request).await))
 }
 
-fn page(request: &Request, answer: Result<Markup, CommandError>) -> Reply {
+fn page(request: &Request, answer: Result<Html, CommandError>) -> Reply {
     let form = html! {
         form.row action="audit-report" role="search" {
             (field("Since", "since", &request.text("since"), "2026-03-01 or 30d"))
@@ -43,7 +43,7 @@ fn page(request: &Request, answer: Result<Markup, CommandError>) -> Reply {
     Reply::below_form("Audit report", form, answer)
 }
 
-async fn records(console: &Console, request: &Request) -> Result<Markup, CommandError> {
+async fn records(console: &Console, request: &Request) -> Result<Html, CommandError> {
     let mut search = console.client.audit().search(filter(request)?).await?;
     let (is_wanted, mut records) = (of_identity(request), Vec::new());
     while records.len() <= MAX_ROWS

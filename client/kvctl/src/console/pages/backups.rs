@@ -2,7 +2,7 @@
 
 use axum::{body::Body, response::IntoResponse as _};
 use holdfast_client::{BackupFile, NodeId, ReadError};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{Outcome, Reply};
 use crate::{
@@ -96,7 +96,7 @@ pub(super) async fn download(console: &Console, request: &Request) -> Outcome {
     ))
 }
 
-fn row(backup: &BackupFile, cluster: &str) -> Markup {
+fn row(backup: &BackupFile, cluster: &str) -> Html {
     let link = |page| {
         Link::to(page)
             .with("node", backup.member.0.to_string())

@@ -6,7 +6,7 @@ use holdfast_client::{
     Capability, Fleet, Timestamp,
     certificates::{CertificateChain, CertificateName, StoredCertificate},
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{Outcome, Reply};
 use crate::{
@@ -166,7 +166,7 @@ fn installations(one: &StoredCertificate, fleet: &Fleet) -> Vec<Installed> {
     reports.map(|entry| Installed::of(entry, one)).collect()
 }
 
-fn expiry(one: &StoredCertificate) -> Markup {
+fn expiry(one: &StoredCertificate) -> Html {
     match end(one).map(|end| end.duration_since(SystemTime::now())) {
         None if one.chain.is_some() => Tone::Bad.badge("damaged"),
         None => Tone::Neutral.badge("requested"),

@@ -8,7 +8,7 @@ pub(super) mod rollout;
 use std::cmp::Reverse;
 
 use holdfast_client::{Capability, ChangeState, Key, ProposedChange, Value};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{Outcome, Reply};
 use crate::console::{
@@ -72,7 +72,7 @@ async fn reveal_link(
     console: &Console,
     value: Option<&Value>,
     staged: Option<Key>,
-) -> Result<Markup, CommandError> {
+) -> Result<Html, CommandError> {
     Ok(html! {
         @if let (Some(Value::Sealed(_)), Some(staged)) = (value, staged) {
             @if console.may(Capability::Reveal, &staged).await? {

@@ -5,7 +5,7 @@ use holdfast_client::{
     escrow::{Deposit, DepositState, EscrowProblem},
 };
 use holdfast_model::escrow::{self, FOLDER};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{Outcome, Reply, secrets};
 use crate::{
@@ -55,7 +55,7 @@ pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
     Ok(Reply::page("Escrow", content))
 }
 
-async fn search_form(console: &Console, request: &Request, is_local: bool) -> Markup {
+async fn search_form(console: &Console, request: &Request, is_local: bool) -> Html {
     let text = request.text("search");
     let is_first_step = text.trim().is_empty() && request.bytes("key").is_empty();
     let may_report = console.may_below(Capability::List, FOLDER.as_bytes());
@@ -113,7 +113,7 @@ fn local_field(is_local: bool) -> &'static str {
     if is_local { "yes" } else { "" }
 }
 
-async fn key(console: &Console, chosen: &Deposit, all: &[Deposit], is_local: bool) -> Markup {
+async fn key(console: &Console, chosen: &Deposit, all: &[Deposit], is_local: bool) -> Html {
     // Asking needs a majority, and revealing does not.
     let may_reveal = is_local
         || console
@@ -163,7 +163,7 @@ async fn key(console: &Console, chosen: &Deposit, all: &[Deposit], is_local: boo
     }
 }
 
-fn list(deposits: &[Deposit], request: &Request, is_local: bool) -> Result<Markup, CommandError> {
+fn list(deposits: &[Deposit], request: &Request, is_local: bool) -> Result<Html, CommandError> {
     let (shown, links) = paged(deposits, request, request.link("escrow", &["search"]))?;
     let rows = html! {
         @for deposit in shown {
@@ -193,7 +193,7 @@ fn list(deposits: &[Deposit], request: &Request, is_local: bool) -> Result<Marku
 }
 
 /// A single node may not know of a newer key.
-fn badge(deposit: &Deposit, is_local: bool) -> Markup {
+fn badge(deposit: &Deposit, is_local: bool) -> Html {
     let tone = match deposit.state {
         DepositState::Active if !is_local => Tone::Good,
         DepositState::Active | DepositState::Replaced => Tone::Neutral,
@@ -206,7 +206,7 @@ pub(super) async fn report(console: &Console, request: &Request) -> Outcome {
     Ok(report_page(request, problem_table(console, request).await))
 }
 
-fn report_page(request: &Request, answer: Result<Markup, CommandError>) -> Reply {
+fn report_page(request: &Request, answer: Result<Html, CommandError>) -> Reply {
     let form = html! {
         form.row action="escrow-report" {
             (field("Age from which a key is old", "age", &request.text("age"), report::DEFAULT_AGE))
@@ -217,7 +217,7 @@ fn report_page(request: &Request, answer: Result<Markup, CommandError>) -> Reply
     Reply::below_form("Escrow report", form, answer)
 }
 
-async fn problem_table(console: &Console, request: &Request) -> Result<Markup, CommandError> {
+async fn problem_table(console: &Console, request: &Request) -> Result<Html, CommandError> {
     let problems = problems(console, request).await?;
     let (shown, links) = paged(&problems, request, request.link("escrow-report", &["age"]))?;
     let rows = html! {

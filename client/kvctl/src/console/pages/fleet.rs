@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use holdfast_client::{Capability, FleetEntry, Standing};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{Outcome, Reply};
 use crate::{
@@ -75,7 +75,7 @@ pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
     Ok(Reply::page("Fleet", content))
 }
 
-fn row(entry: &FleetEntry) -> Markup {
+fn row(entry: &FleetEntry) -> Html {
     let tone = match entry.standing() {
         Standing::Applied => Tone::Good,
         Standing::Rejected | Standing::Stale => Tone::Bad,

@@ -1,7 +1,7 @@
 //! Nodes, findings and traffic. Uses only the monitor's report, so it loads at once in any state of the cluster.
 
 use holdfast_client::{ClusterHealth, MemberStatus, Severity};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::Reply;
 use crate::{
@@ -26,7 +26,7 @@ pub(super) fn show(console: &Console) -> Reply {
 }
 
 /// The state of the cluster in one word.
-pub(super) fn state(monitor: &Monitor) -> Markup {
+pub(super) fn state(monitor: &Monitor) -> Html {
     let findings = monitor.health.findings.iter();
     match findings.map(|finding| finding.severity).max() {
         _ if monitor.why_outdated().is_some() => Tone::Bad.badge("Unknown"),
@@ -38,7 +38,7 @@ pub(super) fn state(monitor: &Monitor) -> Markup {
 }
 
 /// An outdated report says nothing.
-fn unknown(monitor: &Monitor, why: &str) -> Markup {
+fn unknown(monitor: &Monitor, why: &str) -> Html {
     let age = duration::show(monitor.received.elapsed());
     html! {
         div id="summary" {
@@ -51,7 +51,7 @@ fn unknown(monitor: &Monitor, why: &str) -> Markup {
     }
 }
 
-fn known(monitor: &Monitor, operator: &Operator) -> Markup {
+fn known(monitor: &Monitor, operator: &Operator) -> Html {
     let ClusterHealth {
         status, findings, ..
     } = &monitor.health;
@@ -101,7 +101,7 @@ fn known(monitor: &Monitor, operator: &Operator) -> Markup {
     }
 }
 
-fn node(member: &MemberStatus) -> Markup {
+fn node(member: &MemberStatus) -> Html {
     let [name, role, state, address, applied, lag, _, version] = member_row(member);
     let tone = match (member.reachable, member.leader) {
         (false, _) => Tone::Bad,

@@ -8,7 +8,7 @@ use axum::{body::Bytes, response::IntoResponse as _};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use holdfast_client::{Capability, Entry, History, HistoryOptions, RevealOptions};
 use holdfast_model::secret::list;
-use maud::{Markup, html};
+use maud::{Html, html};
 use zeroize::Zeroizing;
 
 use super::{Outcome, Reply};
@@ -92,7 +92,7 @@ fn visit(entry: &Entry, search: &str) -> Visit<Entry> {
     Visit::Row(entry.clone())
 }
 
-fn row(entry: &Entry, dates: &Dates) -> Markup {
+fn row(entry: &Entry, dates: &Dates) -> Html {
     html! {
         tr {
             td.wrap { a href=(Link::key("secrets-key", &entry.key)) { (keys::name(entry.key.as_bytes())) } }
@@ -199,7 +199,7 @@ pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
 }
 
 /// The form whose answer the script shows for a moment. `choice` selects what is revealed.
-pub(super) fn reveal_form(action: &Link, choice: Markup) -> Markup {
+pub(super) fn reveal_form(action: &Link, choice: Html) -> Html {
     html! {
         div.card.stack {
             form.row id="reveal" method="post" action=(action) {

@@ -6,7 +6,7 @@ use axum::{
     http::StatusCode,
     response::{IntoResponse as _, Response},
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::{
     console::{
@@ -162,7 +162,7 @@ impl Kind {
     }
 }
 
-pub(super) fn sign_in_button(page: &str) -> Markup {
+pub(super) fn sign_in_button(page: &str) -> Html {
     let link = Link::to("/sign-in").with("page", page);
     html! { a.button.primary href=(link) { "Sign in with your company account" } }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::number;
 use crate::console::monitor::Sample;
@@ -12,7 +12,7 @@ pub(in crate::console) fn chart(
     title: &str,
     samples: &VecDeque<Sample>,
     rate: fn(&Sample) -> f64,
-) -> Markup {
+) -> Html {
     let age = |sample: &Sample| {
         samples
             .back()

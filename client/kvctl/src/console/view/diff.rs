@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use holdfast_client::Value;
-use maud::{Markup, html};
+use maud::{Html, html};
 use similar::{ChangeTag, TextDiff};
 
 use super::{Tone, keys::editable};
 use crate::convert::text::escape;
 
 /// `None` stands for a key that does not exist.
-pub(in crate::console) fn diff(before: Option<&Value>, after: Option<&Value>) -> Markup {
+pub(in crate::console) fn diff(before: Option<&Value>, after: Option<&Value>) -> Html {
     if let Some(Value::Sealed(_)) = after {
         return Tone::Neutral.message("The key gets a new secret, which is not shown.");
     }

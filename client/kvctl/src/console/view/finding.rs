@@ -3,7 +3,7 @@
 use holdfast_app::AppName;
 use holdfast_client::{Finding, Severity, certificates::CertificateName};
 use holdfast_model::{escrow, proposal::ProposedChange, rollout, service};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{Tone, prose};
 use crate::{
@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// An item for a list of the class `findings`.
-pub(in crate::console) fn item(finding: &Finding, operator: &Operator) -> Markup {
+pub(in crate::console) fn item(finding: &Finding, operator: &Operator) -> Html {
     let tone = match finding.severity {
         Severity::Critical => Tone::Bad,
         Severity::Warning => Tone::Warning,

@@ -2,7 +2,7 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use holdfast_client::{Entry, History, Key, Value};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{PAGE_ROWS, Tone, field, number, shorten, table, typed_mark};
 use crate::{
@@ -50,7 +50,7 @@ pub(in crate::console) fn editable(value: &Value) -> String {
 }
 
 /// Links to the folders that contain a key or prefix.
-pub(in crate::console) fn breadcrumbs(page: &str, path: &[u8]) -> Markup {
+pub(in crate::console) fn breadcrumbs(page: &str, path: &[u8]) -> Html {
     let ends: Vec<usize> = (0..path.len()).filter(|end| path[*end] == b'/').collect();
     let starts = std::iter::once(0).chain(ends.iter().map(|end| end + 1));
     html! {
@@ -65,7 +65,7 @@ pub(in crate::console) fn breadcrumbs(page: &str, path: &[u8]) -> Markup {
 }
 
 /// The fields `prefix` and `search`.
-pub(in crate::console) fn search_form(page: &str, request: &Request, label: &str) -> Markup {
+pub(in crate::console) fn search_form(page: &str, request: &Request, label: &str) -> Html {
     html! {
         form.row action=(page) role="search" {
             (field(label, "search", &request.text("search"), "Press / to search"))
@@ -77,7 +77,7 @@ pub(in crate::console) fn search_form(page: &str, request: &Request, label: &str
 }
 
 /// Replaces a list of which the operator may see nothing, and leads to what they may see.
-pub(in crate::console) fn not_listable(page: &str, prefix: &[u8]) -> Markup {
+pub(in crate::console) fn not_listable(page: &str, prefix: &[u8]) -> Html {
     html! {
         (Tone::Neutral.message("Your roles do not allow listing anything here."))
         @if !prefix.is_empty() { p.actions { a.button href=(page) { "Show what they allow" } } }
@@ -90,7 +90,7 @@ pub(in crate::console) fn listing(
     request: &Request,
     headings: &[&str],
     scanned: &Scanned,
-) -> Markup {
+) -> Html {
     let first = request.link(page, &["prefix", "search"]);
     html! {
         div id="listing" data-rows=(PAGE_ROWS) {
@@ -109,7 +109,7 @@ pub(in crate::console) fn listing(
 }
 
 /// The cells for the time, author and note of a version.
-pub(in crate::console) fn authorship(entry: &Entry) -> Markup {
+pub(in crate::console) fn authorship(entry: &Entry) -> Html {
     html! {
         td { (time::short(entry.at)) }
         td { (escape(&entry.author)) }
@@ -118,7 +118,7 @@ pub(in crate::console) fn authorship(entry: &Entry) -> Markup {
 }
 
 /// The link to the next page of a history, if there is one.
-pub(in crate::console) fn older_versions(page: &str, history: &History) -> Markup {
+pub(in crate::console) fn older_versions(page: &str, history: &History) -> Html {
     html! {
         @if let Some(oldest) = history.versions.last().filter(|_| history.more) {
             @let link = Link::key(page, &oldest.entry.key).with("before", oldest.entry.modified.to_string());

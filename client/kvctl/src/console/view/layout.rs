@@ -2,8 +2,8 @@
 
 use std::time::SystemTime;
 
-use axum::response::Html;
-use maud::{DOCTYPE, Markup, html};
+use axum::response;
+use maud::{DOCTYPE, Html, html};
 
 use super::Tone;
 use crate::{
@@ -22,12 +22,12 @@ pub(in crate::console) struct Page<'a> {
     /// Whether the browser can ask for it again.
     pub(in crate::console) has_address: bool,
     /// What the action that has led here has done. No refresh removes it.
-    pub(in crate::console) result: Markup,
-    pub(in crate::console) content: Markup,
+    pub(in crate::console) result: Html,
+    pub(in crate::console) content: Html,
 }
 
 /// A page with the navigation. A refresh replaces the elements with `data-live`, which are all that show state.
-pub(in crate::console) fn page(console: &Console, page: &Page<'_>) -> Html<String> {
+pub(in crate::console) fn page(console: &Console, page: &Page<'_>) -> response::Html<String> {
     let operator = console.operator.lock().clone();
     let cluster = console.monitor.lock().health.name.clone();
     let body = html! {
@@ -63,7 +63,7 @@ pub(in crate::console) fn page(console: &Console, page: &Page<'_>) -> Html<Strin
 }
 
 /// The time of the page's state. The script shows that of a live page only when the page is outdated.
-fn as_of(page: &Page<'_>) -> Markup {
+fn as_of(page: &Page<'_>) -> Html {
     html! {
         p.faint id="as-of" hidden[page.currency != Currency::Snapshot] data-live {
             "This page shows the state of " time { (time::short(page.read_at.into())) } " UTC. "
@@ -73,7 +73,7 @@ fn as_of(page: &Page<'_>) -> Markup {
 }
 
 /// Anyone can request this page, so it says nothing about the cluster.
-pub(in crate::console) fn entrance(title: &str, content: Markup) -> Html<String> {
+pub(in crate::console) fn entrance(title: &str, content: Html) -> response::Html<String> {
     let body = html! {
         main.sign-in {
             h1.brand { img src="/icon.svg" alt=""; "Holdfast" }
@@ -83,7 +83,7 @@ pub(in crate::console) fn entrance(title: &str, content: Markup) -> Html<String>
     document(title, html! {}, Currency::Timeless, body)
 }
 
-pub(in crate::console) fn sign_in(problem: Option<&str>) -> Html<String> {
+pub(in crate::console) fn sign_in(problem: Option<&str>) -> response::Html<String> {
     let content = html! {
         @if let Some(problem) = problem { (Tone::Bad.message(problem)) }
         form.card.stack method="post" action="/" {
@@ -98,13 +98,13 @@ pub(in crate::console) fn sign_in(problem: Option<&str>) -> Html<String> {
 }
 
 /// Leads to `url` with a navigation of its own, unlike an HTTP redirect.
-pub(in crate::console) fn forward(title: &str, url: &str) -> Html<String> {
+pub(in crate::console) fn forward(title: &str, url: &str) -> response::Html<String> {
     let head = html! { meta http-equiv="refresh" content={ "0; url=" (url) }; };
     let body = html! { main.sign-in { a href=(url) { "Continue" } } };
     document(title, head, Currency::Timeless, body)
 }
 
-fn document(title: &str, head: Markup, currency: Currency, body: Markup) -> Html<String> {
+fn document(title: &str, head: Html, currency: Currency, body: Html) -> response::Html<String> {
     let document = html! {
         (DOCTYPE)
         html lang="en" {
@@ -120,5 +120,5 @@ fn document(title: &str, head: Markup, currency: Currency, body: Markup) -> Html
             body data-currency=(currency.as_str()) { (body) }
         }
     };
-    Html(document.into_string())
+    response::Html(document.into_string())
 }

@@ -1,12 +1,12 @@
 //! Sentences of Holdfast, in which backticks mark commands and settings.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// Shows the text between backticks as code. Never pass a value or a note of a user.
 ///
 /// A sentence may quote a key or a value that has backticks itself. So only a backtick at the start of a word and
 /// outside double quotes opens code, and only one at the end of a word closes it. All others stay.
-pub(in crate::console) fn prose(text: &str) -> Markup {
+pub(in crate::console) fn prose(text: &str) -> Html {
     let mut parts = Vec::new();
     let mut rest = text;
     while let Some((before, code, after)) = split_at_code(rest) {

@@ -9,7 +9,7 @@ use holdfast_model::{
     report::ItemKind,
     service::{Service, ServiceName},
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{assessments, failover, files, history::History, link, summary};
 use crate::{
@@ -54,7 +54,7 @@ async fn of_app(
     request: &Request,
     app: &App,
     assessment: &Assessment,
-) -> Result<Markup, CommandError> {
+) -> Result<Html, CommandError> {
     let definition = app.definition().await?;
     let nodes = app.assessed_nodes(assessment).await?;
     let service = app.service().await?;
@@ -77,7 +77,7 @@ async fn of_app(
     })
 }
 
-async fn of_service(console: &Console, name: &ServiceName) -> Result<Markup, CommandError> {
+async fn of_service(console: &Console, name: &ServiceName) -> Result<Html, CommandError> {
     let (service, events) = show::read(&console.client, name).await?;
     Ok(html! {
         (failover::form(console, &service).await?)
@@ -99,7 +99,7 @@ async fn readable_app(console: &Console, name: &ServiceName) -> Result<Option<Ap
     Ok(exists.then(|| App::new(&console.client, &name, files::LISTING)))
 }
 
-fn node_table(nodes: &[Node], service: Option<&Service>) -> Markup {
+fn node_table(nodes: &[Node], service: Option<&Service>) -> Html {
     let candidates = service.iter().flat_map(|it| it.nodes.keys());
     let names = BTreeSet::from_iter(nodes.iter().map(|it| &it.node).chain(candidates));
     let rows = html! {
@@ -129,7 +129,7 @@ fn node_table(nodes: &[Node], service: Option<&Service>) -> Markup {
     }
 }
 
-fn candidacy_badge(service: &Service, candidacy: Candidacy) -> Markup {
+fn candidacy_badge(service: &Service, candidacy: Candidacy) -> Html {
     let tone = match candidacy {
         Candidacy::Active if service.is_running() => Tone::Good,
         Candidacy::Ready => Tone::Neutral,
@@ -140,7 +140,7 @@ fn candidacy_badge(service: &Service, candidacy: Candidacy) -> Markup {
 }
 
 /// Only the condition says that a service works.
-fn files_badge(node: &Node) -> Markup {
+fn files_badge(node: &Node) -> Html {
     let tone = if node.problems.is_empty() {
         Tone::Neutral
     } else {
@@ -149,7 +149,7 @@ fn files_badge(node: &Node) -> Markup {
     tone.badge(&format!("files: {}", node.state))
 }
 
-fn event_table(events: impl Iterator<Item = [String; 3]>) -> Markup {
+fn event_table(events: impl Iterator<Item = [String; 3]>) -> Html {
     let rows = html! { @for [at, author, event] in events { tr { (cells([at, event, author])) } } };
     html! {
         h2 { "Events" }
@@ -158,9 +158,9 @@ fn event_table(events: impl Iterator<Item = [String; 3]>) -> Markup {
 }
 
 /// The certificate that each node has installed.
-async fn certificate(console: &Console, app: &App, definition: &Definition) -> Markup {
+async fn certificate(console: &Console, app: &App, definition: &Definition) -> Html {
     let Some(name) = definition.certificate_name(app.name()) else {
-        return Markup::default();
+        return Html::default();
     };
     let installed = |entry: &FleetEntry| {
         let item = ItemKind::Certificate.find(&entry.report.items);

@@ -2,7 +2,7 @@
 
 use holdfast_client::{Capability, internal::services::ServiceError};
 use holdfast_model::service::{Event, Service, ServiceName};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::link;
 use crate::{
@@ -17,10 +17,10 @@ use crate::{
 };
 
 /// Enter in a field presses the first button, so that one has a question too.
-pub(super) async fn form(console: &Console, service: &Service) -> Result<Markup, CommandError> {
+pub(super) async fn form(console: &Console, service: &Service) -> Result<Html, CommandError> {
     let (name, state) = (&service.name, &service.state);
     if !console.may(Capability::Write, &name.state_key()).await? {
-        return Ok(Markup::default());
+        return Ok(Html::default());
     }
     let action = |action: &str| link("services-show", name).with("action", action);
     let moving = format!("Move {name} to another node? It does not answer during the move.");

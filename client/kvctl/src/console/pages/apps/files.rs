@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use holdfast_app::{App, AppError, Kind};
 use holdfast_client::{Capability, ReadError, Revision};
-use maud::{Markup, html};
+use maud::{Html, html};
 use zeroize::Zeroizing;
 
 use super::{history::History, link};
@@ -26,7 +26,7 @@ pub(super) async fn show(
     request: &Request,
     app: &App,
     history: &History,
-) -> Result<Markup, CommandError> {
+) -> Result<Html, CommandError> {
     if !console
         .may(Capability::Reveal, &app.name().manifest_key())
         .await?
@@ -73,7 +73,7 @@ pub(super) async fn show(
 }
 
 /// Reveals the difference between two revisions.
-pub(super) fn difference_form(app: &App, from: u64, to: Revision) -> Markup {
+pub(super) fn difference_form(app: &App, from: u64, to: Revision) -> Html {
     let choice = html! { input type="hidden" name="what" value={ (from) ".." (to) }; };
     html! {
         h2 { "Lines that change" }

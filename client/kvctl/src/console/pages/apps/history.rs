@@ -2,7 +2,7 @@
 
 use holdfast_app::App;
 use holdfast_client::{Capability, Entry, HistoryOptions, Revision};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::link;
 use crate::{
@@ -32,7 +32,7 @@ impl History {
         })
     }
 
-    pub(super) async fn show(&self, console: &Console, app: &App) -> Result<Markup, CommandError> {
+    pub(super) async fn show(&self, console: &Console, app: &App) -> Result<Html, CommandError> {
         let (name, key) = (app.name(), app.name().manifest_key());
         let may_roll_back = console.may(Capability::Write, &key).await?
             && console.may(Capability::Reveal, &key).await?;

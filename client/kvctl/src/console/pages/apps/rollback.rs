@@ -2,7 +2,7 @@
 
 use holdfast_app::{App, AppError, Progress as Step, Publication};
 use holdfast_client::Revision;
-use maud::{Markup, html};
+use maud::{Html, html};
 use parking_lot::Mutex;
 
 use super::{
@@ -109,7 +109,7 @@ async fn dry_run(
 }
 
 /// The revisions after `to`.
-async fn undone(app: &App, to: Revision) -> Result<Markup, CommandError> {
+async fn undone(app: &App, to: Revision) -> Result<Html, CommandError> {
     let mut revisions = history::revisions(app, None).await?;
     revisions.retain(|entry| entry.modified > to);
     let rows = html! {

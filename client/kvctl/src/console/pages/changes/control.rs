@@ -1,7 +1,7 @@
 //! Pauses, resumes and reverts the rollout that a page has shown, and no later one of the same prefix.
 
 use holdfast_client::{Capability, HistoryOptions, RolloutState, Value};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{
     NOT_READABLE,
@@ -23,10 +23,10 @@ use crate::{
 pub(super) async fn buttons(
     console: &Console,
     stored: &StoredRollout,
-) -> Result<Markup, CommandError> {
+) -> Result<Html, CommandError> {
     let rollout = &stored.rollout;
     if !rollout.state.is_active() || !console.may(Capability::Write, &stored.record).await? {
-        return Ok(Markup::default());
+        return Ok(Html::default());
     }
     let (action, label) = match rollout.state {
         RolloutState::Paused => ("resume", "Resume"),

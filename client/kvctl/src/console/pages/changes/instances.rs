@@ -5,7 +5,7 @@ use holdfast_model::{
     layer::{CLUSTER_RANK, Selector, split_layer},
     report::ItemKind,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::rollout::link;
 use crate::{
@@ -56,14 +56,14 @@ impl<'a> Instances<'a> {
         })
     }
 
-    pub(super) fn table(&self, request: &Request) -> Result<Markup, CommandError> {
+    pub(super) fn table(&self, request: &Request) -> Result<Html, CommandError> {
         let (shown, links) = paged(&self.entries, request, link(&self.rollout.prefix))?;
         let rows = html! { @for entry in shown { (self.row(entry)) } };
         let headings = ["Values", "Instance", "Health", "Last report", "Problem"];
         Ok(html! { (table(&headings, "No instance reports.", rows)) (links) })
     }
 
-    fn row(&self, entry: &FleetEntry) -> Markup {
+    fn row(&self, entry: &FleetEntry) -> Html {
         let (tone, values) = self.values(entry);
         let health = ItemKind::Health.find(&entry.report.items);
         html! {

@@ -2,7 +2,7 @@
 
 use holdfast_client::{Capability, ChangeState, Key, Secret, StoredChange, Value};
 use holdfast_model::proposal::secret_key;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{NOT_READABLE, reveal_link};
 use crate::{
@@ -26,7 +26,7 @@ use crate::{
     output::Output,
 };
 
-pub(super) fn row(found: &StoredChange) -> Markup {
+pub(super) fn row(found: &StoredChange) -> Html {
     html! {
         tr {
             td { (badge(found.change.state)) }
@@ -151,7 +151,7 @@ fn name(found: &StoredChange) -> String {
     escape(&change::name(&found.key))
 }
 
-fn badge(state: ChangeState) -> Markup {
+fn badge(state: ChangeState) -> Html {
     let tone = match state {
         ChangeState::Proposed => Tone::Warning,
         ChangeState::Approved => Tone::Good,

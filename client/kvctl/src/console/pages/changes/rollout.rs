@@ -4,7 +4,7 @@ use holdfast_client::{
     Capability, Entry, Key, RangeOptions, Revision, Rollout, RolloutState, Value,
 };
 use holdfast_model::rollout::{record_key, staged_key};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{NOT_READABLE, control, instances::Instances, reveal_link};
 use crate::{
@@ -111,7 +111,7 @@ pub(super) fn parse(entry: &Entry) -> Option<Rollout> {
     Rollout::stored_at(&entry.key, entry.value.as_ref()?.as_str()?).ok()
 }
 
-pub(super) fn row(rollout: &Rollout) -> Markup {
+pub(super) fn row(rollout: &Rollout) -> Html {
     html! {
         tr {
             td { (badge(rollout.state)) }
@@ -169,7 +169,7 @@ pub(super) fn name(rollout: &Rollout) -> String {
     }
 }
 
-fn badge(state: RolloutState) -> Markup {
+fn badge(state: RolloutState) -> Html {
     let tone = match state {
         RolloutState::Finished => Tone::Good,
         RolloutState::Reverted => Tone::Bad,

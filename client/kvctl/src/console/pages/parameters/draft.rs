@@ -2,7 +2,7 @@
 
 use base64::prelude::{BASE64_URL_SAFE, Engine as _};
 use holdfast_client::{Entry, Key, Value, ValueKind};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::{
     console::{
@@ -81,7 +81,7 @@ impl Draft {
     }
 
     /// The editor. `above` precedes its fields.
-    pub(super) fn editor(&self, action: &Link, cancel: &Link, above: Markup) -> Markup {
+    pub(super) fn editor(&self, action: &Link, cancel: &Link, above: Html) -> Html {
         let kinds = ValueKind::ALL
             .into_iter()
             .filter(|kind| *kind != ValueKind::Sealed);
@@ -110,7 +110,7 @@ impl Draft {
     }
 
     /// The form below the difference. It saves exactly the reviewed text. `above` precedes its fields.
-    pub(super) fn confirmation(&self, key: &Key, label: &str, above: Markup) -> Markup {
+    pub(super) fn confirmation(&self, key: &Key, label: &str, above: Html) -> Html {
         html! {
             form.stack method="post" action=(Link::key("parameters-save", key)) {
                 (above)

@@ -3,7 +3,7 @@
 use holdfast_client::{Entry, Key, Secret, SecretPutOptions, secret};
 use holdfast_formats::passwords::is_blank;
 use holdfast_model::layer::marks_empty;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::{
     console::{
@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// Empty if the operator cannot encrypt the key. `fields` are further hidden fields.
-pub(super) fn button(rights: &KeyRights, current: Option<&Entry>, fields: Markup) -> Markup {
+pub(super) fn button(rights: &KeyRights, current: Option<&Entry>, fields: Html) -> Html {
     let encryptable = current.filter(|entry| secret_of(entry).is_some());
     let Some((entry, way)) = encryptable.zip(rights.way(current)) else {
         return html! {};

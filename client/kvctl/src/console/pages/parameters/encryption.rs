@@ -1,11 +1,11 @@
 //! The choice of how to store a value that looks like a secret.
 
-use maud::Markup;
+use maud::Html;
 
 use crate::console::{request::Request, view::select};
 
 /// The field of a form, with encryption already chosen.
-pub(super) fn choice(label: &str, name: &str) -> Markup {
+pub(super) fn choice(label: &str, name: &str) -> Html {
     select(label, name, None, &[ENCRYPTED, PLAINTEXT], ENCRYPTED)
 }
 

@@ -1,7 +1,7 @@
 //! The versions of a parameter, and the comparison of two of them.
 
 use holdfast_client::{Client, Entry, History, HistoryOptions, Key, Revision};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::{
     console::{
@@ -18,7 +18,7 @@ pub(super) fn section(
     history: &History,
     current: Option<Revision>,
     may_edit: bool,
-) -> Markup {
+) -> Html {
     let versions = &history.versions;
     let may_compare =
         versions.len() > 1 && versions.iter().any(|version| version.entry.value.is_some());

@@ -11,7 +11,7 @@ use holdfast_client::{
 };
 use holdfast_formats::passwords::is_unfilled;
 use holdfast_model::layer::marks_empty;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::encryption;
 use crate::{
@@ -213,7 +213,7 @@ async fn warn_of_refusals(
     Ok(())
 }
 
-fn offers(plan: &ImportPlan) -> Markup {
+fn offers(plan: &ImportPlan) -> Html {
     let refusals = plan.refusals().iter().enumerate();
     let (new, stored): (Vec<_>, Vec<_>) =
         refusals.partition(|(_, it)| it.cause == RefusalCause::LooksSecret);
@@ -274,7 +274,7 @@ async fn check_size(client: &Client, prefix: &str) -> Result<(), CommandError> {
 }
 
 /// The rows of plain values have the positions of `plan`, and the secrets are those of `offered`.
-fn changes(plan: &ImportPlan, offered: &ImportPlan) -> Markup {
+fn changes(plan: &ImportPlan, offered: &ImportPlan) -> Html {
     let counts = ChangeCounts::of(offered);
     let secrets = offered.changes().iter().filter(|change| change.is_secret());
     let secrets: Vec<&Key> = secrets.map(|change| &change.key).collect();
@@ -316,7 +316,7 @@ fn changes(plan: &ImportPlan, offered: &ImportPlan) -> Markup {
     }
 }
 
-fn cell(value: Option<&Value>, is_confidential: bool) -> Markup {
+fn cell(value: Option<&Value>, is_confidential: bool) -> Html {
     html! {
         @if value.is_some() && is_confidential { small.faint { (HIDDEN) } }
         @else { code { (keys::preview(value)) } }

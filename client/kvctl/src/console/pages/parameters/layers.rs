@@ -3,7 +3,7 @@
 use futures::future::try_join_all;
 use holdfast_client::{Capability, ConfigLayers, FleetEntry, Key, KeyRange, Standing};
 use holdfast_model::layer::split_layer;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::{
     command::config::{
@@ -28,7 +28,7 @@ pub(super) async fn section(
     console: &Console,
     key: &Key,
     request: &Request,
-) -> Result<Markup, CommandError> {
+) -> Result<Html, CommandError> {
     let client = &console.client;
     let text = key.as_str().unwrap_or_default();
     let (name, _) = split_layer(text);
@@ -73,7 +73,7 @@ async fn services(
     console: &Console,
     key: &Key,
     reports: &[FleetEntry],
-) -> Result<Markup, CommandError> {
+) -> Result<Html, CommandError> {
     let shown = &reports[..reports.len().min(PAGE_ROWS)];
     let readers = Vec::from_iter(shown.iter().map(Reader::of));
     let mut found = Vec::new();
@@ -91,7 +91,7 @@ async fn services(
     })
 }
 
-fn service(entry: &FleetEntry, layers: &ConfigLayers) -> Markup {
+fn service(entry: &FleetEntry, layers: &ConfigLayers) -> Html {
     let used = layers.entries.iter().find(|layer| layer.counts);
     let is_sure = matches!(entry.standing(), Standing::Applied | Standing::Troubled);
     html! {
@@ -119,7 +119,7 @@ async fn of_asked_reader(
     key: &Key,
     reports: &[FleetEntry],
     request: &Request,
-) -> Result<Markup, CommandError> {
+) -> Result<Html, CommandError> {
     let typed = request.text("roles");
     let roles = typed.split([',', ' ']).filter(|role| !role.is_empty());
     let reader = Reader {

@@ -3,7 +3,7 @@
 use holdfast_client::{
     Capability, Entry, KeyRange, ProposedChange, RangeOptions, ReadError, Value,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::{
     console::{
@@ -127,7 +127,7 @@ fn is_match(entry: &Entry, search: &str) -> bool {
         }
 }
 
-fn row(entry: &Entry, name: &[u8]) -> Markup {
+fn row(entry: &Entry, name: &[u8]) -> Html {
     let page = if entry.is_secret() {
         "secrets-key"
     } else {

@@ -2,7 +2,7 @@
 
 use holdfast_client::{Capability, Entry, Key};
 use holdfast_proto::overrides::setting_of;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::{
     command::secret::list::age,
@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// On the page of an override, it leads to the key that it overrides. Empty if the operator may list no overrides.
-pub(super) async fn section(console: &Console, key: &Key) -> Result<Markup, CommandError> {
+pub(super) async fn section(console: &Console, key: &Key) -> Result<Html, CommandError> {
     if let Some(base) = setting_of(key.as_bytes()) {
         let link = Link::to("parameters-key").with("key", base);
         return Ok(html! { p { "This key overrides " a href=(link) { (keys::name(base)) } "." } });

@@ -1,7 +1,7 @@
 //! Deleting a secret, which a rollback undoes, and destroying one of its versions, which nothing undoes.
 
 use holdfast_client::{DestroyOptions, Entry, Key, Revision, Version, kv::OverrideChoice};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::{
     console::{
@@ -16,7 +16,7 @@ use crate::{
     output::Output,
 };
 
-pub(super) async fn delete_button(console: &Console, entry: &Entry) -> Markup {
+pub(super) async fn delete_button(console: &Console, entry: &Entry) -> Html {
     let output = Output::collecting();
     let rollout = shown::warn_of_rollout(console, &output, &[&entry.key]).await;
     let name = keys::name(entry.key.as_bytes());
@@ -44,7 +44,7 @@ pub(in crate::console::pages) async fn delete(console: &Console, request: &Reque
 }
 
 /// Empty for a version without an encryption key. Only a history with values tells that of all versions.
-pub(super) fn destroy_link(version: &Version, has_values: bool) -> Markup {
+pub(super) fn destroy_link(version: &Version, has_values: bool) -> Html {
     // A version from before the key was a secret has no digest.
     let is_encrypted = version.entry.is_secret() && !version.digest.is_empty();
     let is_kept = !version.deleted && !version.destroyed;
@@ -97,7 +97,7 @@ async fn destroy_version(
     request: &Request,
     key: &Key,
     revision: Revision,
-) -> Result<Markup, CommandError> {
+) -> Result<Html, CommandError> {
     let options = DestroyOptions {
         revision: Some(revision),
         note: request.text("note"),

@@ -1,7 +1,7 @@
 //! Writing a secret. The script sends the form, so that a mistake keeps what was typed although no page contains it.
 
 use holdfast_client::{Key, Secret, SecretPutOptions, WriteError};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::{
     console::{
@@ -34,7 +34,7 @@ pub(in crate::console::pages) fn create(request: &Request) -> Reply {
 }
 
 /// The form on the page of a key. `revision` is the one that it replaces; 0: none.
-pub(super) fn replacement(key: &Key, revision: u64, way: Way) -> Markup {
+pub(super) fn replacement(key: &Key, revision: u64, way: Way) -> Html {
     let label = match (way, revision) {
         (Way::Propose, _) => "Propose",
         (Way::Save, 0) => "Save",
@@ -101,7 +101,7 @@ fn secret(request: &Request) -> Result<Secret, CommandError> {
     Ok(Secret::from(text.into_bytes()))
 }
 
-fn form(action: &Link, above: Markup, revision: u64, label: &str) -> Markup {
+fn form(action: &Link, above: Html, revision: u64, label: &str) -> Html {
     html! {
         form.card.stack id="write" method="post" action=(action) data-keep {
             (above)
