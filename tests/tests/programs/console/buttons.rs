@@ -187,14 +187,26 @@ async fn approve_is_not_offered_until_a_node_says_that_it_would_succeed() {
     let ann = admin.create("identity issue ann --role operator").await;
     let first = ann.ok("change propose shop/limit 5").await;
     let second = ann.ok("change propose shop/timeout 45").await;
-    let browser = &subject.browser;
+    let (browser, cluster) = (&subject.browser, &mut subject.cluster);
+    let is_withheld = |why: &str| {
+        browser.expect(".warning", why);
+        assert_eq!(browser.count("[action^=changes-approve]"), 0, "{why}");
+        assert_eq!(browser.count("[action^=changes-reject]"), 1, "{why}");
+    };
     browser.open(&format!("changes-proposal?key=changes/{}", second.trim()));
-    browser.expect(".warning", "update every node first");
-    assert_eq!(browser.count("[action^=changes-approve]"), 0);
-    assert_eq!(browser.count("[action^=changes-reject]"), 1);
+    is_withheld("update every node first");
+
+    // The last node can return with its old rules.
+    cluster.stop(2).unwrap();
+    cluster.upgrade();
+    for node in [0, 1] {
+        cluster.stop(node).unwrap();
+        cluster.run(node).unwrap();
+    }
+    is_withheld("upgrade all nodes");
     admin.ok(&format!("change approve {}", first.trim())).await;
 
-    subject.cluster.upgrade_together().unwrap();
+    cluster.run(2).unwrap();
     browser.expect("main button", "Approve");
     browser.follow("Approve");
     browser.expect("main", "Applied at");

@@ -7,6 +7,7 @@ use holdfast_kernel::{
     access::Caller,
     admission::{Actor, Failure, Write},
     audit::{Entry, action},
+    cluster_version,
     context::NodeContext,
     status::{Reason, invalid, reused_request_id},
 };
@@ -40,6 +41,8 @@ pub(crate) async fn preview(
     deadline: Instant,
 ) -> Result<v1::PreviewApprovalResponse, Status> {
     let key = Key::new(key).map_err(invalid)?;
+    // Until then, an older node with other rules may get the approval.
+    cluster_version::require(context, 6, "the preview of an approval", deadline).await?;
     let state = context.confirmed_state(deadline).await?;
     caller.permit(&state).read(&KeyRange::single(&key))?;
     let entry = state.get(key.as_bytes());
