@@ -179,3 +179,6 @@ impl From<ChangeError> for CommandError {
         }
     }
 }
+
+/// How many keys of a proposal are read at once.
+pub(crate) const CONCURRENT_READS: usize = 32;

@@ -1,7 +1,11 @@
 //! What the approval of a proposal would meet.
 
-use holdfast_client::{Client, Key, ProposedChange, ReadError, StoredChange};
+use std::future::ready;
 
+use futures::{StreamExt as _, stream};
+use holdfast_client::{Client, Key, ProposedChange, ProposedKey, ReadError, StoredChange};
+
+use super::CONCURRENT_READS;
 use crate::{output::Output, remarks, schemas};
 
 pub(crate) struct ApprovalOutlook {
@@ -40,19 +44,22 @@ pub(crate) async fn warn_about_proposal(
 
 /// Returns whether a key has changed since it was proposed.
 async fn warn_about_changed(output: &Output, client: &Client, change: &ProposedChange) -> bool {
-    let mut has_changed = false;
-    for proposed in &change.keys {
-        if let Ok(present) = client.get(proposed.key.as_str()).await
-            && present.map_or(0, |found| found.entry.modified.get()) != proposed.replaces
-        {
-            output.warn(format_args!(
-                "{} has changed since it was proposed, so the proposal cannot be approved",
-                proposed.key
-            ));
-            has_changed = true;
-        }
+    let checks = change.keys.iter().map(|it| changed_key(client, it));
+    let checks = stream::iter(Vec::from_iter(checks)).buffered(CONCURRENT_READS);
+    let changed: Vec<_> = checks.filter_map(ready).collect().await;
+    for key in &changed {
+        output.warn(format_args!(
+            "{key} has changed since it was proposed, so the proposal cannot be approved"
+        ));
     }
-    has_changed
+    !changed.is_empty()
+}
+
+/// `None` also if the key cannot be read.
+async fn changed_key<'a>(client: &Client, proposed: &'a ProposedKey) -> Option<&'a str> {
+    let present = client.get(proposed.key.as_str()).await.ok()?;
+    let revision = present.map_or(0, |found| found.entry.modified.get());
+    (revision != proposed.replaces).then_some(&proposed.key)
 }
 
 /// Returns whether a node would accept it. Many who look at a proposal may not approve it, so that is worth no warning.

@@ -1,6 +1,7 @@
 //! A proposal: its difference, and the decision. Only the revision that the page has shown is decided.
 
-use holdfast_client::{Capability, ChangeState, Key, Secret, StoredChange, Value};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use holdfast_client::{Capability, ChangeState, Key, ProposedKey, Secret, StoredChange, Value};
 use holdfast_model::proposal::secret_key;
 use maud::{Html, html};
 
@@ -43,20 +44,10 @@ pub(in crate::console::pages) async fn show(console: &Console, request: &Request
     let found = find(console, request).await?;
     let change = &found.change;
     let is_open = change.state == ChangeState::Proposed;
-    let mut may_read = true;
-    let mut differences = Vec::new();
-    for proposed in &change.keys {
-        let key =
-            Key::new(&proposed.key).map_err(|error| CommandError::failed(error.to_string()))?;
-        if !console.may(Capability::Read, &key).await? {
-            may_read = false;
-            continue;
-        }
-        let before = replaced(&console.client, &key, proposed).await?;
-        differences.push(html! { h2 { (keys::name(key.as_bytes())) } (diff(before.as_ref(), proposed.value.as_ref())) });
-        let staged = secret_key(&found.key, key.as_bytes()).ok();
-        differences.push(reveal_link(console, proposed.value.as_ref(), staged).await?);
-    }
+    let differences = change.keys.iter().map(|it| difference(console, &found, it));
+    let differences = stream::iter(Vec::from_iter(differences)).buffered(change::CONCURRENT_READS);
+    let differences: Vec<_> = differences.try_collect().await?;
+    let may_read = differences.iter().all(Option::is_some);
     let may_reject = is_open && console.may(Capability::Write, &found.key).await?;
     let output = Output::collecting();
     let (mut would_succeed, mut rollout) = (Ok(false), 0);
@@ -71,7 +62,7 @@ pub(in crate::console::pages) async fn show(console: &Console, request: &Request
         p { (badge(change.state)) " by " (escape(&authors(&found))) ", " (time::short(found.at)) " UTC" }
         @for text in [&change.note, &change.reason] { @if !text.is_empty() { (Tone::Neutral.quote(text)) } }
         (warnings(output))
-        @for difference in differences { (difference) }
+        @for difference in differences.iter().flatten() { (difference) }
         @if !may_read { (Tone::Neutral.message(NOT_READABLE)) }
         @if is_open && is_own {
             (Tone::Neutral.message("This is your own proposal, so another person has to approve it."))
@@ -93,6 +84,26 @@ pub(in crate::console::pages) async fn show(console: &Console, request: &Request
         }
     };
     Ok(Reply::page(format!("Proposal {}", name(&found)), content))
+}
+
+/// `None` if the operator may not read the key.
+async fn difference(
+    console: &Console,
+    found: &StoredChange,
+    proposed: &ProposedKey,
+) -> Result<Option<Html>, CommandError> {
+    let key = Key::new(&proposed.key).map_err(|error| CommandError::failed(error.to_string()))?;
+    if !console.may(Capability::Read, &key).await? {
+        return Ok(None);
+    }
+    let before = replaced(&console.client, &key, proposed).await?;
+    let staged = secret_key(&found.key, key.as_bytes()).ok();
+    let link = reveal_link(console, proposed.value.as_ref(), staged).await?;
+    Ok(Some(html! {
+        h2 { (keys::name(key.as_bytes())) }
+        (diff(before.as_ref(), proposed.value.as_ref()))
+        (link)
+    }))
 }
 
 /// Proposes the new value of one key, which is in one of the two lists.
