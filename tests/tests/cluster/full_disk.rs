@@ -1,6 +1,6 @@
 //! A nearly full disk refuses what does not fit. It does not stop the node, and one full disk does not stop the cluster.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use holdfast_client::{Key, LockOptions, Operation, Transaction, WriteError};
 use holdfast_tests::{
@@ -124,6 +124,34 @@ async fn a_leader_with_a_full_disk_hands_over_and_no_request_fails() {
 
     std::fs::remove_file(filler).unwrap();
     cluster.wait_until_caught_up(&client).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs root"]
+async fn a_read_names_the_full_disk_also_if_the_leader_answers_too_late() {
+    let mut cluster = Cluster::start_with(with_small_disks()).await.unwrap();
+    let client = cluster.client().await.unwrap();
+    let full = cluster.follower(&client).await.unwrap();
+    let others = Vec::from_iter((0..cluster.len()).filter(|node| *node != full));
+    let reader = cluster.client_of(full).unwrap();
+    let reader = reader.with_timeout(Duration::from_millis(500));
+    let names_disk = async || {
+        let read = reader.get("key").await;
+        read.is_err_and(|error| error.to_string().contains("disk is full"))
+    };
+    cluster.disk(full).fill(0).unwrap();
+    let began = Instant::now();
+    let mut is_named = false;
+    // The node notices only once a second that it is behind.
+    while !is_named {
+        assert!(began.elapsed() < TIMEOUT, "no error has named the disk");
+        client.put("key", "value").await.unwrap();
+        if names_disk().await {
+            others.iter().for_each(|node| cluster.freeze(*node));
+            is_named = names_disk().await;
+            others.iter().for_each(|node| cluster.thaw(*node));
+        }
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -279,7 +279,7 @@ impl NodeContext {
         self.replica
             .barrier(deadline.into())
             .await
-            .map_err(|error| status::not_confirmed(&error))?;
+            .map_err(|error| self.outage.explain(&error))?;
         self.founded()
     }
 

@@ -43,6 +43,14 @@ impl Outage {
         status::not_confirmed(&BarrierError::DiskFull)
     }
 
+    /// Why a read has failed. A deadline that ends before the leader's answer must not hide a full disk.
+    pub(crate) fn explain(&self, error: &BarrierError) -> Status {
+        match (error, self.check_following()) {
+            (BarrierError::NoQuorum { .. }, Err(disk_full)) => disk_full,
+            _ => status::not_confirmed(error),
+        }
+    }
+
     /// Describes an outage that is longer than a failover.
     pub fn problem(&self) -> Option<String> {
         let (what, time) = match (self.reads.failing(), self.writes.failing()) {
