@@ -72,12 +72,14 @@ async fn an_attached_app_gets_its_last_good_files_without_servers() {
         let settings: toml::Table = settings.parse().unwrap();
         let root = Path::new(settings["set"][0]["app"]["root"].as_str().unwrap());
         let (home, name) = (root.parent().unwrap(), root.parent().unwrap().file_name());
+        let _silent = silence(&shell).await;
+        // A killed run leaves the folder behind. A living one would hold the address.
+        drop(fs::remove_dir_all(home));
         let _home = tempfile::Builder::new()
             .prefix(name.unwrap())
             .rand_bytes(0)
             .tempdir_in(home.parent().unwrap())
             .unwrap();
-        let _silent = silence(&shell).await;
         shell.set("OLD", home.display());
         shell
             .succeed("mv node till.toml $OLD && rm -r $OLD/node/etc/till")
