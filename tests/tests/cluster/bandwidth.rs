@@ -76,7 +76,7 @@ async fn catching_up_by_log_sends_the_data_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn catching_up_by_snapshot_sends_the_data_once() {
     // The log keeps 16 MiB behind a snapshot.
     let settings = vec![("archive_after_bytes", (19 << 20).to_string())];

@@ -70,7 +70,7 @@ async fn round_trips_of_250_ms_are_tolerated() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn the_timing_that_earlier_releases_wrote_means_the_defaults() {
     let timing = "{ heartbeat_ms = 50, election_min_ms = 60, election_max_ms = 240 }";
     let settings = vec![("timing", timing.to_owned())];
@@ -85,7 +85,7 @@ async fn the_timing_that_earlier_releases_wrote_means_the_defaults() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_distant_voter_is_tolerated_and_reported() {
     endure(ClusterOptions::proxied(), async |scene, leader| {
         let distant = scene.others(leader)[0];
@@ -105,7 +105,7 @@ async fn a_distant_voter_is_tolerated_and_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_distant_witness_is_tolerated() {
     let options = ClusterOptions {
         nodes: 2,
@@ -123,7 +123,7 @@ async fn a_distant_witness_is_tolerated() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn syncs_of_300_ms_are_tolerated() {
     let options = ClusterOptions {
         slow_syncs: true,
@@ -141,7 +141,7 @@ async fn syncs_of_300_ms_are_tolerated() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn pauses_of_half_a_second_are_tolerated() {
     endure(ClusterOptions::default(), async |scene, _| {
         for node in 0..3 {

@@ -15,6 +15,7 @@ use holdfast_server::{
 };
 use holdfast_tests::{
     harness::{Folder, ports},
+    nightly,
     operator::Operator,
     recovery,
 };
@@ -78,7 +79,7 @@ async fn following_changes_gives_the_same_facts_as_deriving_them_anew() {
     let seed = seed.map_or_else(rand::random, |text| text.parse().unwrap());
     let mut walk = Walk::new(recorded, StdRng::seed_from_u64(seed));
     let mut engine = derived::engine(&site.node);
-    for number in 0..STEPS {
+    for number in 0..nightly::or(500, 1_500) {
         let step = walk.step();
         follow(&mut engine, &walk.inputs);
         let followed = engine.facts().lines();
@@ -150,5 +151,3 @@ async fn a_check_sees_the_write_before_it_and_lists_the_most_urgent_of_many() {
     assert!(status.contains("more than 22 further findings"), "{status}");
     site.node.shutdown().await;
 }
-
-const STEPS: usize = 1_500;

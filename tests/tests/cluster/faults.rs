@@ -37,7 +37,7 @@ async fn a_killed_leader_is_replaced_before_its_lease_expires() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_killed_follower_does_not_block_writes_and_rejoins() {
     run(async |scene| {
         let follower = scene.follower().await?;
@@ -62,7 +62,7 @@ async fn a_frozen_leader_is_replaced_and_steps_down_when_resumed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_frozen_follower_does_not_block_writes_and_catches_up() {
     run(async |scene| {
         let follower = scene.follower().await?;

@@ -7,7 +7,7 @@ use holdfast_proto::limits::DELETED_KEYS;
 use holdfast_tests::{harness::Cluster, nightly};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn too_many_keys_are_deleted_and_compacted_in_steps() {
     const BATCH: usize = 500;
     let cluster = Cluster::of(nightly::or(1, 3)).await.unwrap();

@@ -15,7 +15,7 @@ async fn run(act: impl AsyncFnMut(&mut Scene) -> anyhow::Result<()>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: needs root and iproute2"]
+#[ignore = "nightly: needs root and iproute2"]
 async fn a_leader_whose_packets_do_not_leave_is_replaced() {
     run(async |scene| {
         let leader = scene.cluster.leader(&scene.client).await?;
@@ -31,7 +31,7 @@ async fn a_leader_whose_packets_do_not_leave_is_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: needs root and iproute2"]
+#[ignore = "nightly: needs root and iproute2"]
 async fn an_isolated_leader_is_replaced() {
     run(async |scene| {
         let leader = scene.cluster.leader(&scene.client).await?;

@@ -19,7 +19,7 @@ use holdfast_tests::{
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn services_notice_nothing_of_an_operators_year() {
     operate(None).await;
 }

@@ -31,7 +31,7 @@ async fn an_isolated_leader_acknowledges_no_lost_write() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn an_isolated_follower_blocks_no_writes_and_disrupts_nothing_on_return() {
     run(async |scene| {
         let follower = scene.follower().await?;
@@ -77,7 +77,7 @@ async fn a_leader_that_receives_nothing_steps_down() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn one_broken_link_to_the_leader_blocks_nothing() {
     run(async |scene| {
         let leader = scene.cluster.leader(&scene.client).await?;
@@ -114,7 +114,7 @@ async fn a_fully_partitioned_cluster_acknowledges_nothing_and_recovers() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_slow_and_lossy_network_breaks_no_guarantee() {
     run(async |scene| {
         scene.fault("5 ms each way, and 1 % lost");

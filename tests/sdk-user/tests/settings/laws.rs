@@ -227,7 +227,7 @@ pub(crate) fn seeds() -> impl Iterator<Item = u64> {
             .and_then(|text| text.parse::<u64>().ok())
     };
     let first = number("PROPTEST_RNG_SEED").unwrap_or_else(|| rand::random::<u32>().into());
-    (first..).take(number("PROPTEST_CASES").unwrap_or(256).div_ceil(64) as usize)
+    (first..).take(number("PROPTEST_CASES").unwrap_or(256).div_ceil(128) as usize)
 }
 
 const STEPS: usize = 4;

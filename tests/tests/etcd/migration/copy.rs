@@ -35,6 +35,7 @@ async fn keys_and_values_are_copied_byte_for_byte() {
 }
 
 #[tokio::test]
+#[ignore = "nightly: slow"]
 async fn large_values_are_split_into_smaller_pages_and_transactions() {
     let mut stores = Stores::start().await;
     let value = "v".repeat(VALUE_BYTES);

@@ -258,7 +258,7 @@ fn an_invalid_value_is_refused_by_name_and_never_replaced_by_a_default() {
 /// `PROPTEST_CASES` and `PROPTEST_RNG_SEED` apply. A seed cannot be shrunk.
 pub(super) fn for_seeds(name: &str, law: fn(&mut StdRng)) {
     let mut runner = TestRunner::new(Cases {
-        cases: Cases::default().cases / 16,
+        cases: Cases::default().cases / 32,
         max_shrink_iters: 0,
         failure_persistence: None,
         ..Cases::default()

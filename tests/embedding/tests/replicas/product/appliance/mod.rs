@@ -39,7 +39,7 @@ fn one_replica_outlasts_wrong_clocks_and_shortages() {
 }
 
 #[test]
-#[ignore = "ci: needs root and libfaketime, and takes a minute"]
+#[ignore = "nightly: needs root and libfaketime, and takes a minute"]
 fn three_replicas_outlast_wrong_clocks_and_shortages() {
     run_faults(3, seed_or(0));
 }
@@ -61,7 +61,7 @@ fn one_replica_starts_or_names_the_repair_of_a_damaged_file() {
 }
 
 #[test]
-#[ignore = "ci: needs root"]
+#[ignore = "nightly: needs root"]
 fn three_replicas_start_or_name_the_repair_of_a_damaged_file() {
     run_damages(3, seed_or(0), 3);
 }
