@@ -70,7 +70,7 @@ async fn round_trips_of_250_ms_are_tolerated() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "nightly: slow"]
+#[ignore = "ci: slow"]
 async fn the_timing_that_earlier_releases_wrote_means_the_defaults() {
     let timing = "{ heartbeat_ms = 50, election_min_ms = 60, election_max_ms = 240 }";
     let settings = vec![("timing", timing.to_owned())];

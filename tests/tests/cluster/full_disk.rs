@@ -142,7 +142,7 @@ async fn a_read_names_the_full_disk_also_if_the_leader_answers_too_late() {
     cluster.disk(full).fill(0).unwrap();
     let began = Instant::now();
     let mut is_named = false;
-    // The node notices only once a second that it is behind.
+    // The node checks only once a second whether it is behind, so this can take several rounds.
     while !is_named {
         assert!(began.elapsed() < TIMEOUT, "no error has named the disk");
         client.put("key", "value").await.unwrap();

@@ -114,7 +114,7 @@ async fn a_fully_partitioned_cluster_acknowledges_nothing_and_recovers() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "nightly: slow"]
+#[ignore = "ci: slow"]
 async fn a_slow_and_lossy_network_breaks_no_guarantee() {
     run(async |scene| {
         scene.fault("5 ms each way, and 1 % lost");

@@ -73,7 +73,7 @@ async fn an_attached_app_gets_its_last_good_files_without_servers() {
         let root = Path::new(settings["set"][0]["app"]["root"].as_str().unwrap());
         let (home, name) = (root.parent().unwrap(), root.parent().unwrap().file_name());
         let _silent = silence(&shell).await;
-        // A killed run leaves the folder behind. A living one would hold the address.
+        // Only the run that holds the address uses this folder, so an existing one is from a killed run.
         drop(fs::remove_dir_all(home));
         let _home = tempfile::Builder::new()
             .prefix(name.unwrap())

@@ -17,7 +17,7 @@ use crate::{
 
 #[tokio::test]
 async fn a_folder_opens_with_exactly_the_secrets_that_its_starts_have_left() {
-    for seed in 0..3 {
+    for seed in 0..6 {
         run_history(seed).await;
     }
 }
