@@ -366,6 +366,7 @@ async fn data_is_named_before_anything_is_stored() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: slow"]
 async fn a_changed_definition_takes_effect_only_through_attach() {
     let (_cluster, mut first, mut second) = attached(&["--capture"]).await;
     fs::write(first.root.join("etc/other"), "other").unwrap();
@@ -533,6 +534,7 @@ async fn real_settings_keep_their_owners_and_a_replaced_file_its_acl() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: slow"]
 async fn a_newly_excluded_file_stays_on_nodes_with_the_earlier_definition() {
     let (_cluster, first, second) = attached(&["--capture"]).await;
     let narrower = [

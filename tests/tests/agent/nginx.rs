@@ -72,7 +72,7 @@ async fn set(client: &holdfast_client::Client, number: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: needs nginx"]
+#[ignore = "nightly: needs nginx"]
 async fn replacing_the_files_of_nginx_fails_no_request() {
     let (cluster, client) = one_node().await;
     let [port] = ports::free();

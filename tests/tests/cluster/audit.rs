@@ -511,7 +511,7 @@ async fn receive_until(socket: &UdpSocket, reason: &str, mut next: u64) -> u64 {
 
 /// A firewall forgets an idle connection, so that a write to it succeeds and is lost.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn syslog_gets_a_new_connection_after_an_idle_time() {
     let (mut cluster, admin, _) = start(1).await;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

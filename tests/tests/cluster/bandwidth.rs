@@ -70,7 +70,7 @@ async fn catch_up(options: ClusterOptions, values: usize, by_snapshot: bool) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn catching_up_by_log_sends_the_data_once() {
     catch_up(ClusterOptions::proxied(), nightly::or(80, 200), false).await;
 }
@@ -92,7 +92,7 @@ async fn catching_up_by_snapshot_sends_the_data_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn parallel_large_values_fail_no_small_write() {
     let cluster = Cluster::start_with(ClusterOptions::proxied())
         .await

@@ -398,7 +398,7 @@ fn copy_context(context: &Path, to: PathBuf) -> PathBuf {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_planned_ca_replacement_under_load_fails_no_request() {
     let load = LoadOptions {
         lockers: 0,

@@ -46,7 +46,7 @@ async fn a_join_is_complete_when_the_node_is_ready() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_join_is_complete_when_any_node_lists_the_voter() {
     the_leader_fails_after(2, async |cluster, _| {
         let joiner = cluster.start_joining().await.unwrap();
@@ -58,7 +58,7 @@ async fn a_join_is_complete_when_any_node_lists_the_voter() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_join_is_complete_when_the_cluster_is_healthy() {
     the_leader_fails_after(2, async |cluster, _| {
         // With data to copy, the join outlasts the start of kvctl and its polling interval.

@@ -64,7 +64,7 @@ async fn all_links_slow(scene: &mut Scene, _leader: usize) -> anyhow::Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn round_trips_of_250_ms_are_tolerated() {
     endure(ClusterOptions::proxied(), all_links_slow).await;
 }
@@ -183,7 +183,7 @@ async fn a_transfer_reaches_its_target_although_the_leader_is_frozen() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn slow_links_and_frequent_elections_are_reported() {
     let mut cluster = Cluster::start_with(ClusterOptions::proxied())
         .await

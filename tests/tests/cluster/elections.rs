@@ -176,7 +176,7 @@ const TERMS: usize = 4;
 
 /// The streams of the holds are spread over all nodes. Without evidence from the stream, a connection ends only after 30 s.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: waits for a frozen node"]
+#[ignore = "nightly: waits for a frozen node"]
 async fn holds_hear_of_their_end_while_a_follower_is_frozen() {
     let mut cluster = Cluster::start().await.unwrap();
     let client = cluster.client().await.unwrap();

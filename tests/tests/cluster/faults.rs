@@ -22,7 +22,7 @@ async fn a_killed_leader_is_replaced_and_rejoins() {
 
 /// The election timeout is a minute, so the followers must notice the closed connections.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_killed_leader_is_replaced_before_its_lease_expires() {
     let timing = "{ heartbeat_ms = 50, election_min_ms = 60000, election_max_ms = 120000 }";
     let options = ClusterOptions {
@@ -72,7 +72,7 @@ async fn a_frozen_follower_does_not_block_writes_and_catches_up() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn repeated_leadership_transfers_lose_nothing() {
     run(async |scene| {
         for _ in 0..3 {
@@ -86,7 +86,7 @@ async fn repeated_leadership_transfers_lose_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_rolling_restart_fails_no_request() {
     let history = run(async |scene| {
         for node in 0..scene.cluster.len() {

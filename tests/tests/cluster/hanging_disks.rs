@@ -57,7 +57,7 @@ async fn a_leader_whose_disk_hangs_is_replaced_unready_and_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn an_outage_in_which_all_nodes_answer_is_reported_until_it_ends() {
     const METRIC: &str =
         r#"holdfast_finding{id="not-committing",severity="critical",subject="cluster"} 1"#;

@@ -162,7 +162,7 @@ async fn a_diverged_follower_fences_itself_and_is_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_diverged_leader_transfers_leadership_and_is_reported() {
     differs(true).await;
 }

@@ -199,7 +199,7 @@ async fn a_repeated_removal_returns_the_same_report() {
 /// The leader is killed as soon as the removal is recorded, before the next keyring epoch starts. The author of
 /// that epoch shows whether the kill came in time; if not, another member is removed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_removal_interrupted_by_a_failover_is_completed() {
     let mut cluster = Cluster::start().await.unwrap();
     let client = cluster.client().await.unwrap();

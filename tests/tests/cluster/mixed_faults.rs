@@ -26,7 +26,7 @@ enum Incident {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn slow_hanging_paused_and_reverted_nodes_break_no_guarantee() {
     let options = ClusterOptions {
         slow_syncs: true,

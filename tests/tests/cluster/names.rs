@@ -22,7 +22,7 @@ async fn run(case: &str) {
 }
 
 #[tokio::test]
-#[ignore = "ci: needs root, iproute2 and Python"]
+#[ignore = "nightly: needs root, iproute2 and Python"]
 async fn each_unusable_address_has_its_own_advice() {
     run("errors").await;
 }
@@ -34,7 +34,7 @@ async fn a_new_node_listens_on_ipv6_if_its_name_has_such_an_address() {
 }
 
 #[tokio::test]
-#[ignore = "ci: needs root, iproute2 and Python"]
+#[ignore = "nightly: needs root, iproute2 and Python"]
 async fn a_name_that_was_deleted_loses_its_addresses() {
     run("deleted_name").await;
 }

@@ -41,7 +41,7 @@ async fn an_isolated_follower_blocks_no_writes_and_disrupts_nothing_on_return() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_leader_whose_messages_are_lost_is_replaced() {
     run(async |scene| {
         let leader = scene.cluster.leader(&scene.client).await?;
@@ -93,7 +93,7 @@ async fn one_broken_link_to_the_leader_blocks_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_fully_partitioned_cluster_acknowledges_nothing_and_recovers() {
     run(async |scene| {
         scene.fault("every node by itself");
@@ -153,7 +153,7 @@ async fn a_slow_and_lossy_network_breaks_no_guarantee() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn repeated_connection_resets_break_no_guarantee() {
     run(async |scene| {
         for _ in 0..5 {

@@ -47,7 +47,7 @@ async fn a_client_opens_no_new_connection_to_a_silent_node() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_wait_for_a_lock_leaves_a_silent_node_before_its_connection_ends() {
     let mut cluster = cluster(3).await;
     let client = cluster.client().await.unwrap();

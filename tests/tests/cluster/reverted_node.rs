@@ -145,7 +145,7 @@ async fn it_is_noticed_although_the_leader_changed_while_it_was_down() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn after_a_fork_the_only_node_with_the_writes_serves_no_reads_and_can_be_backed_up() {
     let mut setup = Setup::start().await;
     let (keeper, third) = (setup.leader, setup.third);

@@ -245,7 +245,7 @@ impl Service {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_service_fails_no_request_over_changes_outages_and_its_restart() {
     let mut cluster = Cluster::start().await.unwrap();
     let operator = cluster.client().await.unwrap();

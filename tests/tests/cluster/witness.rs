@@ -41,7 +41,7 @@ async fn any_of_two_nodes_and_a_witness_may_fail_without_loss() {
 
 /// The surviving node lacks writes that were acknowledged while it was frozen; only the witness has them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_witness_with_the_only_complete_log_leads_until_another_node_caught_up() {
     scenario::run(two_and_a_witness(), LoadOptions::default(), async |scene| {
         let leader = scene.leader().await?;

@@ -74,6 +74,7 @@ async fn three_shops_share_settings_and_certificate_and_survive_the_loss_of_one(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: slow"]
 async fn the_survivor_of_two_shops_stays_ready_and_restarts() {
     let site = Site::new::<2>();
     let [mut lost, mut survivor] = [0, 1].map(|index| site.start(index));

@@ -329,7 +329,7 @@ async fn locks_that_are_taken_during_a_change_survive() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: writes 80,000 keys"]
+#[ignore = "nightly: writes 80,000 keys"]
 async fn a_prefix_that_is_deleted_in_steps_keeps_its_locks() {
     let shop = Shop::start().await;
     let _lock = shop.lock("shop/040000-job").await;

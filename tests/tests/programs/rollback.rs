@@ -224,7 +224,7 @@ async fn a_secret_keeps_the_type_of_the_parameter_or_document_that_it_replaces()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_rollback_that_another_node_completes_reports_all_its_keys() {
     let mut cluster = Cluster::of(3).await.unwrap();
     let admin = Operator::of(&cluster);

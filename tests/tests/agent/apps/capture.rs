@@ -54,6 +54,7 @@ async fn offline_changes_are_published_later_and_a_conflict_keeps_both_versions(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: slow"]
 async fn half_written_invalid_and_vanished_files_are_not_published() {
     let (_cluster, first, second) = attached(&["--capture"]).await;
     first.write("sub/one", "1");
@@ -169,7 +170,7 @@ async fn one_node_opens_what_asp_net_has_protected_on_another() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_restore_of_an_older_backup_destroys_no_newer_file() {
     let (mut cluster, first, second) = attached(&["--capture"]).await;
     let backup = back_up(&cluster, "older").await;

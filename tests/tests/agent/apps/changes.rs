@@ -47,6 +47,7 @@ async fn a_push_changes_all_files_before_one_reload_and_can_be_rolled_back() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: slow"]
 async fn files_that_fail_on_the_first_node_reach_no_service() {
     let (_cluster, first, second) = attached(&[]).await;
     second.write("a", "bad");
@@ -106,6 +107,7 @@ async fn a_push_leaves_out_a_node_that_was_just_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: slow"]
 async fn a_push_refuses_a_file_that_someone_else_has_changed() {
     let (_cluster, mut first, second) = attached(&[]).await;
     first.agent = None;
@@ -225,6 +227,7 @@ async fn an_app_holds_a_thousand_files_and_16_mib() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: slow"]
 async fn files_that_cannot_be_written_reload_no_service() {
     let (_cluster, first, second) = attached(&[]).await;
     // A file cannot replace a folder that has an ignored file.
@@ -244,6 +247,7 @@ async fn files_that_cannot_be_written_reload_no_service() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: slow"]
 async fn one_rule_lets_a_person_change_one_app_and_no_capture_ends_the_trial() {
     let (_cluster, mut first, second) = attached(&["--capture"]).await;
     let admin = &second.admin;

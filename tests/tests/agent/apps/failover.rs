@@ -73,7 +73,7 @@ async fn a_move_publishes_the_last_changes_and_a_lost_holder_keeps_its_own_as_a_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: needs Redis"]
+#[ignore = "nightly: needs Redis"]
 async fn what_redis_rewrites_survives_a_power_loss_of_its_node() {
     let (cluster, [port]) = (cluster().await, ports::free());
     let [mut first, mut second] = ["n1", "n2"].map(|name| Machine::new(&cluster, name));

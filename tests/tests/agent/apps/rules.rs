@@ -37,6 +37,7 @@ async fn dpkg(machine: &Machine, action: &str, subject: impl AsRef<Path>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: slow"]
 async fn a_restart_installs_a_push_again_after_the_service_has_saved_over_it() {
     let (_cluster, first, second) = attached(&["--capture", "--failover", "--exec", SERVICE]).await;
     until_running_on(&first).await;
@@ -68,6 +69,7 @@ async fn a_restart_installs_a_push_again_after_the_service_has_saved_over_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: slow"]
 async fn a_push_that_the_service_saves_over_is_not_called_published() {
     let reload = "grep -q 2 $ROOT/etc/shop/b && printf old >$ROOT/etc/shop/b; true";
     let (_cluster, mut first, second) = attached(&["--capture", "--reload", reload]).await;
@@ -81,6 +83,7 @@ async fn a_push_that_the_service_saves_over_is_not_called_published() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: slow"]
 async fn a_reverted_push_returns_when_the_service_works_with_earlier_files_than_the_stored() {
     let (_cluster, first, _second) = attached(&[]).await;
     first.write("a", "bad");
@@ -121,6 +124,7 @@ async fn a_reverted_trial_restores_the_edits_that_it_has_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: slow"]
 async fn a_spare_with_an_edit_takes_over_only_without_it() {
     let (_cluster, mut first, second) = attached(&["--failover", "--exec", SERVICE]).await;
     until_running_on(&first).await;

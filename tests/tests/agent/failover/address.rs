@@ -10,7 +10,7 @@ use rustix::process::Signal;
 use super::{HEALTH, until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: needs root, iproute2 and nginx"]
+#[ignore = "nightly: needs root, iproute2 and nginx"]
 async fn an_ipv4_address_follows_the_service() {
     follows(false).await;
 }

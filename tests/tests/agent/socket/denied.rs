@@ -94,7 +94,7 @@ async fn a_missing_agent_is_reported_with_its_socket() {
 
 /// One user's connections leave room for others and for the agent.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn connections_are_limited_per_user() {
     let (cluster, operator) = cluster_of(1).await;
     operator.put("web/a", "1").await.unwrap();

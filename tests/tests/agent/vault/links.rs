@@ -232,7 +232,7 @@ async fn a_lagging_survivor_does_not_bring_back_an_older_secret() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn large_secrets_arrive_over_a_narrow_link_and_hold_up_no_small_read() {
     let (cluster, direct) = proxied().await;
     for index in 0..12 {
@@ -270,7 +270,7 @@ async fn large_secrets_arrive_over_a_narrow_link_and_hold_up_no_small_read() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_node_of_another_cluster_counts_as_down() {
     let (mut cluster, _) = prepared(1).await;
     let mut served = served(&cluster).await;

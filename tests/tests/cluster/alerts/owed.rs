@@ -7,7 +7,7 @@ use holdfast_tests::harness::{Cluster, wait};
 use super::{Log, TIMEOUT, alert, reject};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn an_outage_is_reported_after_a_restart_although_the_receiver_was_away() {
     let mut cluster = Cluster::of(2).await.unwrap();
     let log = Log::set_up(&cluster, "--only no-quorum --after 1s", "").await;

@@ -338,7 +338,7 @@ async fn after_a_revert_a_new_key_is_backed_up_and_the_backup_of_the_lost_one_st
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn backups_are_kept_and_copied_after_the_clock_was_set_back() {
     let options = ClusterOptions {
         nodes: 1,

@@ -23,7 +23,7 @@ use serde_json::Value as Json;
 use super::versions;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn clients_work_during_and_after_a_jump_of_300_days() {
     let (mut cluster, admin, client) = start(3, None).await;
     let token = admin.token("--role reader --ttl 7d").await;
@@ -144,7 +144,7 @@ async fn a_cluster_that_was_switched_off_for_400_days_starts() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_backup_from_the_future_is_not_the_newest_and_restores_to_the_present() {
     let (mut cluster, admin, client) = start(1, None).await;
     jump(&cluster, &client, 100).await;

@@ -101,7 +101,7 @@ async fn a_learner_is_recovered_and_gets_a_new_ca() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_distant_standby_shows_its_lag_and_holds_nothing_up() {
     let (cluster, standby) = (with_standby(1).await, 1);
     let far = Link {
@@ -147,7 +147,7 @@ async fn a_distant_standby_shows_its_lag_and_holds_nothing_up() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn members_that_the_survivor_never_knew_are_stopped_by_their_peers() {
     let (mut cluster, standby) = (with_standby(1).await, 1);
     let client = cluster.client().await.unwrap();

@@ -194,7 +194,7 @@ async fn the_fleet_names_the_revision_that_was_rejected() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: needs Chromium"]
+#[ignore = "nightly: needs Chromium"]
 async fn a_failed_test_or_verification_stays_marked_until_one_succeeds() {
     let mut subject = Subject::start(1).await;
     subject.enable_secrets().await;

@@ -18,7 +18,7 @@ async fn three_nodes_of_each_release_continue_their_cluster() {
 }
 
 #[tokio::test]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn a_member_that_is_lost_for_good_stops_no_cluster_of_any_release() {
     for release in Release::all() {
         let mut shell = start(&release, &["n2", "n3"]).await;

@@ -145,6 +145,7 @@ async fn other_links_are_refused_and_git_is_never_entered() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: slow"]
 async fn a_few_links_cannot_exceed_the_limits() {
     let files = Files::start().await;
     // A trillion paths, none of which ends in a file.

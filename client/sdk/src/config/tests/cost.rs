@@ -106,6 +106,7 @@ fn in_two_maps(number: usize) -> String {
 }
 
 #[tokio::test]
+#[ignore = "nightly: slow"]
 async fn buffered_maps_take_linear_time() {
     let number = |it| (in_two_maps(it), json!(it));
     assert_linear::<Flat<Two<Counted>>>(json!({}), number).await;
@@ -114,18 +115,21 @@ async fn buffered_maps_take_linear_time() {
 }
 
 #[tokio::test]
+#[ignore = "nightly: slow"]
 async fn maps_within_maps_take_linear_time() {
     let nested = |it| (format!("{}/k{it}", in_two_maps(it / 10)), json!(it));
     assert_linear::<Flat<Two<Map<Counted>>>>(json!({}), nested).await;
 }
 
 #[tokio::test]
+#[ignore = "nightly: slow"]
 async fn a_flattened_map_beside_other_fields_takes_linear_time() {
     let entry = |it: usize| (format!("{}k{it}", ["first/", ""][it % 2]), json!(it));
     assert_linear::<Mixed>(json!({}), entry).await;
 }
 
 #[tokio::test]
+#[ignore = "nightly: slow"]
 async fn buffered_secrets_take_linear_time() {
     let login = |it| (in_two_maps(it), json!({"pin": it, "password": "hunter2"}));
     assert_linear::<Flat<Two<Login>>>(json!({}), login).await;

@@ -164,7 +164,7 @@ impl Reader {
 
 /// Each reader starts again if it has ever run. After a rejection or a clean stop it does not go back.
 #[tokio::test]
-#[ignore = "ci: many restarts"]
+#[ignore = "nightly: many restarts"]
 async fn no_reader_or_build_replaces_the_state_that_another_needs() {
     let chosen = std::env::var("HOLDFAST_SEED").map(|seed| seed.parse().unwrap());
     for seed in chosen.map_or(0..3, |seed| seed..seed + 1) {

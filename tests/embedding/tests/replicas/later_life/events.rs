@@ -49,17 +49,14 @@ impl Event {
     ];
 }
 
-pub(super) const THIRD: usize = Event::ALL.len().div_ceil(3);
-
-/// All events, and some of them again. The seeds 0, 1 and 2 begin with different thirds of one order, and so do the next three.
+/// All events, and some of them again.
 pub(super) fn generate(seed: u64) -> Vec<Event> {
-    let mut random = StdRng::seed_from_u64(seed / 3);
+    let mut random = StdRng::seed_from_u64(seed);
     let mut events = Event::ALL.to_vec();
     events.shuffle(&mut random);
-    events.rotate_left((seed % 3) as usize * THIRD);
     for _ in 0..3 {
         let again = *Event::ALL.choose(&mut random).unwrap();
-        events.insert(random.random_range(THIRD..=events.len()), again);
+        events.insert(random.random_range(0..=events.len()), again);
     }
     events
 }

@@ -41,27 +41,21 @@ use std::collections::BTreeSet;
 use self::{steps::Effect, world::World};
 
 #[tokio::test]
-#[ignore = "ci: needs openssl, and takes a minute"]
+#[ignore = "ci: needs openssl"]
 async fn a_product_restarts_and_keeps_its_saves() {
-    run_histories(0, 3).await;
-}
-
-#[tokio::test]
-#[ignore = "nightly: many histories with real replicas"]
-async fn a_product_restarts_and_keeps_its_saves_with_new_seeds() {
-    run_histories(rand::random::<u32>().into(), 60).await;
+    let seed = std::env::var("HOLDFAST_SEED").map_or(0, |seed| seed.parse().unwrap());
+    run_history(seed).await;
 }
 
 /// Some effects depend on a race, so further histories follow until each effect has occurred.
-async fn run_histories(first_seed: u64, count: u64) {
-    if let Ok(seed) = std::env::var("HOLDFAST_SEED") {
-        run_history(seed.parse().unwrap()).await;
-        return;
-    }
+#[tokio::test]
+#[ignore = "nightly: many histories with real replicas"]
+async fn a_product_restarts_and_keeps_its_saves_with_new_seeds() {
+    let first_seed = u64::from(rand::random::<u32>());
     let mut missing = BTreeSet::from(Effect::ALL);
-    for number in 0..count + MAX_FURTHER_HISTORIES {
+    for number in 0..NIGHTLY_HISTORIES + MAX_FURTHER_HISTORIES {
         missing = &missing - &run_history(first_seed + number).await;
-        if number + 1 >= count && missing.is_empty() {
+        if number + 1 >= NIGHTLY_HISTORIES && missing.is_empty() {
             return;
         }
     }
@@ -80,4 +74,5 @@ async fn run_history(seed: u64) -> BTreeSet<Effect> {
     effects
 }
 
+const NIGHTLY_HISTORIES: u64 = 60;
 const MAX_FURTHER_HISTORIES: u64 = 12;

@@ -21,7 +21,7 @@ async fn a_replica_that_a_full_disk_has_left_behind_starts() {
 }
 
 #[tokio::test]
-#[ignore = "ci: needs root"]
+#[ignore = "nightly: needs root"]
 async fn replicas_that_all_restart_on_full_disks_start() {
     let mut world = three_replicas().await;
     let before = world.acknowledged.clone();

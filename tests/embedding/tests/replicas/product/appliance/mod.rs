@@ -33,7 +33,7 @@ use self::{
 };
 
 #[test]
-#[ignore = "ci: needs root and libfaketime, and takes a minute"]
+#[ignore = "nightly: needs root and libfaketime, and takes a minute"]
 fn one_replica_outlasts_wrong_clocks_and_shortages() {
     run_faults(1, seed_or(0));
 }
