@@ -341,6 +341,28 @@ async fn a_removed_voter_with_the_longest_log_completes_its_removal() {
     at_slow.put("without", "its vote").await.unwrap();
 }
 
+/// `kvctl` asks the leader. Its successor drops it before it has heard that its removal is committed.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn a_leader_with_a_slow_disk_is_removed_and_another_node_reports() {
+    let options = ClusterOptions {
+        slow_syncs: true,
+        ..ClusterOptions::default()
+    };
+    let cluster = Cluster::start_with(options).await.unwrap();
+    let client = cluster.client().await.unwrap();
+    let leader = cluster.leader(&client).await.unwrap();
+    let name = cluster.name(leader);
+    cluster.wait_until_caught_up(&client).await.unwrap();
+
+    let delay = Duration::from_millis(100);
+    cluster.syncs().delay(leader, delay).unwrap();
+    let arguments = ["-o", "json", "member", "remove", name, "--yes"];
+    let report: serde_json::Value = kvctl(&cluster.context_file(), &arguments).await.json();
+    assert_eq!(report["member"]["name"], name);
+    assert!(report["removed_at"].is_string(), "{report}");
+}
+
 /// Makes one of the first three nodes the leader that is not `goes`.
 async fn lead_other_than(cluster: &Cluster, client: &Client, goes: usize) -> usize {
     let leader = cluster.leader(client).await.unwrap();

@@ -121,16 +121,21 @@ async fn replace_ca(
 }
 
 /// The leader's answer may arrive before the removal itself, and a report from an earlier state could lack secrets.
+/// The leader may also drop this node before that. A peer's refusal then fences it, and the client asks another node.
 async fn until_own_removal(context: &NodeContext, deadline: Instant) -> Result<(), Status> {
-    while context.own_role().is_some() {
-        if Instant::now() >= deadline {
+    loop {
+        // Read first, because a node that has applied its removal fences itself too.
+        let is_fenced = context.fence.removed.is_cancelled();
+        if context.own_role().is_none() {
+            return Ok(());
+        }
+        if is_fenced || Instant::now() >= deadline {
             return Err(Reason::Deadline.status(
                 "the member is removed, but has not applied that itself; repeat the request on another node for the report",
             ));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-    Ok(())
 }
 
 /// Waits until the keyring, if there is one, has an epoch that the member never had.
